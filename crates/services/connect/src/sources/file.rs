@@ -6,7 +6,8 @@
 //! | step | modules |
 //! |---|---|
 //! | find files | `scan`, `patterns`, `relatives`, `directories`, `rotated_names` |
-//! | give each its text | `candidate`, `identify`, `likeness`, `fingerprint` |
+//! | find rotations that the pipe has not seen | `middle_generations`, `rotation_scheme` |
+//! | give each its text | `candidate`, `identify`, `likeness`, `moved_lines`, `fingerprint` |
 //! | keep positions | `catalog`, `position` |
 //! | read records | `reading`, `reader`, `content`, `decoder` |
 //! | commit and report | `tailer`, `problems` |
@@ -19,6 +20,8 @@ mod directories;
 mod fingerprint;
 mod identify;
 mod likeness;
+mod middle_generations;
+mod moved_lines;
 mod patterns;
 mod position;
 mod problems;
@@ -27,6 +30,7 @@ mod reading;
 mod record_format;
 mod relatives;
 mod rotated_names;
+mod rotation_scheme;
 mod row_format;
 mod sample;
 mod scan;

@@ -14,6 +14,8 @@ pub(super) struct Candidate {
     /// The path for the file's records, which matches a pattern.
     pub(super) path: String,
     pub(super) role: Role,
+    /// Whether the file's path is like that of another rotated file of the log.
+    pub(super) fits_scheme: bool,
     /// The text that the file had while it was empty.
     pub(super) blank: Option<TextId>,
 }

@@ -95,6 +95,8 @@ pub(super) struct Text {
     /// Whether the file may have other text now. It is not read until a scan has checked that.
     pub(super) is_suspect: bool,
     pub(super) growth: Growth,
+    /// Whether the file's next bytes are a copy of a later generation, and so are not read.
+    pub(super) awaits_successor: bool,
     /// When the pipe last saw the file change.
     pub(super) changed_at: Monotonic,
     /// When the file was found, first had text, or went out of sight.
@@ -108,6 +110,11 @@ impl Text {
     /// Whether the file was empty at the last scan, which must see its first text before it is read.
     pub(super) fn is_unidentified(&self) -> bool {
         self.position.is_blank() && self.location.is_some()
+    }
+
+    /// Whether the file is in sight, and does not have the name of its log.
+    pub(super) fn is_rotated_file(&self) -> bool {
+        self.location.is_some() && !self.is_current
     }
 }
 
@@ -163,6 +170,8 @@ pub(super) struct Catalog {
     pub(super) retries: u32,
     /// When the pipe last looked at its files, in milliseconds since the epoch.
     pub(super) looked_ms: i64,
+    /// Since when it has looked at them without a pause, in milliseconds since the epoch.
+    pub(super) watched_since_ms: i64,
     /// When the pipe first ran, in nanoseconds since the epoch.
     pub(super) since: i64,
     /// The number of files and directory entries of the last scan.
@@ -224,6 +233,7 @@ impl Catalog {
             needs_scan: true,
             retries: 0,
             looked_ms: stored_ms,
+            watched_since_ms: now.wall_ms,
             since,
             scanned: 0,
             next_id: 1 + positions.iter().map(|(_, it)| it.number).max().unwrap_or(0),
@@ -264,6 +274,7 @@ impl Catalog {
             is_current: false,
             is_suspect: false,
             growth: Growth::None,
+            awaits_successor: false,
             changed_at: now.monotonic,
             moved_at: now.monotonic,
             problem: None,
@@ -325,7 +336,7 @@ impl Catalog {
                 position.log = Some(log).filter(|it| *it != log_path(&position.path));
                 position.gone_ms = None;
                 (position.awaits_copy, position.went_unseen) = (false, false);
-                position.is_reported = false;
+                (position.is_continued, position.is_reported) = (false, false);
                 text.problem = None;
                 if position.unread > 0 {
                     text.progress = Progress::Unread;
@@ -356,9 +367,10 @@ impl Catalog {
 
     /// Notes that no file in sight has the text `id`. An open file is still read for a while.
     pub(super) fn lose(&mut self, id: TextId, is_replaced: bool, is_unseen: bool, now: Now) {
+        self.note_rotation(id, now);
         let Some(text) = self.texts.get_mut(&id) else { return };
         let position = &mut text.position;
-        let was_written = !position.is_rotated && !is_rotated_name(name_of(&position.path));
+        let was_written = position.was_written();
         // A file that was empty at the last scan may have got lines, which its archive has too. A log
         // is fingerprinted so that the archive is known as its copy. Any other may be a copy itself.
         if position.is_blank() && !is_replaced {
@@ -407,30 +419,44 @@ impl Catalog {
         text.location.is_some() || self.readers.get(&id).is_some_and(|it| it.content.is_some())
     }
 
-    /// The texts whose rest is gone, or may be.
+    /// Whether the rest of the text `id` is gone, or may be.
+    pub(super) fn has_lost_rest(&self, id: TextId, position: &FilePosition, now: Now) -> bool {
+        position.gone_ms.is_some_and(|it| position.is_reported || now.wall_ms - it >= LOSS_DELAY_MS)
+            && (position.unread > 0 || position.went_unseen && position.is_rotated)
+            && !self.readers.contains_key(&id)
+    }
+
+    /// The texts that have lost their rest, or that a gap follows.
     pub(super) fn losses(&self, now: Now) -> impl Iterator<Item = (TextId, &Text)> {
-        self.texts.iter().map(|(id, text)| (*id, text)).filter(
-            move |(id, Text { position, .. })| {
-                position
-                    .gone_ms
-                    .is_some_and(|it| position.is_reported || now.wall_ms - it >= LOSS_DELAY_MS)
-                    && (position.unread > 0 || position.went_unseen && position.is_rotated)
-                    && !self.readers.contains_key(id)
-                    && self.patterns.matches(&position.path)
-            },
-        )
+        // A rotation in progress leaves a gap for a moment.
+        let delay = Duration::from_millis(LOSS_DELAY_MS.unsigned_abs());
+        self.texts.iter().map(|(id, text)| (*id, text)).filter(move |(id, text)| {
+            let position = &text.position;
+            let has_gap = position.gap.is_some()
+                && (position.is_reported || now.monotonic >= text.moved_at + delay);
+            (has_gap || self.has_lost_rest(*id, position, now))
+                && self.patterns.matches(&position.path)
+        })
     }
 
     /// Marks the losses as reported, or forgets the reported ones if the user has accepted them.
     pub(super) fn settle_losses(&mut self, is_accepted: bool, now: Now) {
         let unsettled = self.losses(now).filter(|(_, it)| it.position.is_reported == is_accepted);
         for id in unsettled.map(|(id, _)| id).collect::<Vec<_>>() {
-            let Some(Text { position, .. }) = self.texts.get_mut(&id) else { continue };
+            let Some(Text { position, log, .. }) = self.texts.get_mut(&id) else { continue };
             position.is_reported = !is_accepted;
-            if is_accepted {
+            self.unsaved.insert(id);
+            if is_accepted && position.gone_ms.is_some() {
                 (position.unread, position.went_unseen) = (0, false);
             }
-            self.unsaved.insert(id);
+            if is_accepted && position.gap.take().is_some() {
+                let log = log.clone();
+                for (_, id) in self.by_log.range((log.clone(), 0)..=(log, TextId::MAX)) {
+                    let text = self.texts.get_mut(id);
+                    let until = text.and_then(|it| it.position.current_until.take());
+                    self.unsaved.extend(until.map(|_| *id));
+                }
+            }
         }
     }
 

@@ -44,6 +44,8 @@ pub(super) struct Stat {
 impl Stat {
     pub(super) fn of(metadata: &Metadata) -> Self {
         let created = metadata.created().ok().and_then(|it| it.duration_since(UNIX_EPOCH).ok());
+        #[cfg(test)]
+        let created = super::tests::simulated_creation(metadata).or(created);
         let seconds = metadata.mtime().saturating_mul(1_000_000_000);
         Self {
             inode: Inode(metadata.dev(), metadata.ino()),

@@ -16,6 +16,9 @@ pub(super) const SAMPLE_BYTES: u64 = 4096;
 /// The number of samples from the start. The last one ends at 1 MiB.
 const SAMPLES_MAX: usize = 17;
 
+/// How many of the last lines have their own checksums.
+const LINES_MAX: usize = 16;
+
 /// The checksums of the text before a position.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(default)]
@@ -30,6 +33,10 @@ pub(super) struct Fingerprint {
     /// The bytes just before the position, which tell files with equal beginnings apart.
     #[serde(skip_serializing_if = "Option::is_none")]
     tail: Option<Tail>,
+    /// The checksums of the last lines of `tail`, which find the position after earlier lines were
+    /// removed.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) lines: Vec<u32>,
     /// The checksum of all bytes before the position, for a table. An export may change one cell
     /// and keep its length, while a log only grows.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -65,6 +72,24 @@ fn crc(bytes: &[u8]) -> u32 {
     crc.sum()
 }
 
+/// The checksum of the end of `line`, which is all of a usual one.
+pub(super) fn line_sum(line: &[u8]) -> u32 {
+    let length = line.len() as u64;
+    crc(slice(line, length.saturating_sub(SAMPLE_BYTES), length))
+}
+
+/// The checksums of the last `count` lines of `bytes`. If those are cut from a longer file, their
+/// first line counts only if it is the only one.
+pub(super) fn line_sums(bytes: &[u8], is_cut: bool, count: usize) -> Vec<u32> {
+    let mut lines = bytes.split_inclusive(|it| *it == b'\n');
+    if is_cut && lines.clone().nth(1).is_some() {
+        lines.next();
+    }
+    let mut sums: Vec<_> = lines.rev().take(count).map(line_sum).collect();
+    sums.reverse();
+    sums
+}
+
 /// The checksum of all text before `end`.
 pub(super) fn whole_crc(content: &mut Content, end: u64) -> io::Result<Crc> {
     let mut crc = Crc::new();
@@ -89,7 +114,7 @@ impl Fingerprint {
 
         let mut print = Self { sum: head_sum(&[]), ..Self::default() };
         print.advance(head, 0, head.len() as u64);
-        Self { tail: None, ..print }
+        Self { tail: None, lines: Vec::new(), ..print }
     }
 
     /// The fingerprint of the text of `content` before `end`.
@@ -135,8 +160,25 @@ impl Fingerprint {
         }
 
         let from = end.saturating_sub(SAMPLE_BYTES).max(first);
-        let crc = crc(slice(window, from - first, end - first));
-        self.tail = Some(Tail { from, length: end - from, crc });
+        let tail = slice(window, from - first, end - first);
+        self.tail = Some(Tail { from, length: end - from, crc: crc(tail) });
+        self.lines = line_sums(tail, from > 0, LINES_MAX);
+    }
+
+    /// The bytes of `content` before `end`, if they are those before the position.
+    pub(super) fn tail_before(
+        &self,
+        content: &mut Content,
+        end: u64,
+    ) -> io::Result<Option<Vec<u8>>> {
+        let Some(tail) = self.tail.filter(|it| it.from > 0 && it.length <= end) else {
+            return Ok(None);
+        };
+        Ok(Some(content.read(end - tail.length, end)?).filter(|it| crc(it) == tail.crc))
+    }
+
+    pub(super) fn has_first_sample(&self, start: &[u8]) -> bool {
+        self.samples.first() == Some(&crc(slice(start, 0, sample_range(0).1)))
     }
 
     /// Whether a file that begins with `start` has the head.
@@ -152,7 +194,17 @@ impl Fingerprint {
 
     /// Compares `content` with the samples of the text before `end`.
     pub(super) fn compare(&self, content: &mut Content, end: u64) -> io::Result<Likeness> {
-        let start = content.read(0, HEAD_BYTES)?;
+        self.compare_from(content, 0, end)
+    }
+
+    /// Like [`Self::compare`], for the bytes of `content` from `offset` on.
+    pub(super) fn compare_from(
+        &self,
+        content: &mut Content,
+        offset: u64,
+        end: u64,
+    ) -> io::Result<Likeness> {
+        let start = content.read(offset, offset + HEAD_BYTES)?;
         if !self.may_match(&start) {
             return Ok(Likeness::Differs);
         }
@@ -160,7 +212,7 @@ impl Fingerprint {
         let mut verified = if self.has_head(&start) { self.head } else { 0 };
         for (number, sum) in self.samples.iter().enumerate() {
             let (from, sample_end) = sample_range(number);
-            let bytes = content.read(from, sample_end)?;
+            let bytes = content.read(offset + from, offset + sample_end)?;
             if (bytes.len() as u64) < sample_end - from {
                 return Ok(Likeness::Shorter(verified));
             }
@@ -171,11 +223,14 @@ impl Fingerprint {
         }
 
         let tail_end = self.tail.map_or(0, |it| it.from.saturating_add(it.length));
-        if content.length()? < end.max(tail_end).max(self.head) {
+        if content.length()?.saturating_sub(offset) < end.max(tail_end).max(self.head) {
             return Ok(Likeness::Shorter(verified));
         }
         match self.tail {
-            Some(tail) if crc(&content.read(tail.from, tail_end)?) != tail.crc => {
+            Some(tail)
+                if crc(&content.read(offset + tail.from, offset.saturating_add(tail_end))?)
+                    != tail.crc =>
+            {
                 Ok(Likeness::Differs)
             }
             _ => Ok(Likeness::Covers),

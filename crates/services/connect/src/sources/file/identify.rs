@@ -66,22 +66,43 @@ impl Catalog {
         suspects: &mut Suspects,
         now: Now,
     ) -> bool {
-        if !std::mem::replace(&mut suspects.is_built, true) {
-            for (id, text) in &self.texts {
-                suspects.by_head.insert((text.position.print.sum, text.log.clone(), *id));
-                if text.location.is_none() {
-                    suspects.missing_by_inode.insert(text.position.stat.inode, *id);
-                }
-            }
-        }
         if group.len() > 1 {
+            self.build(suspects);
             sort(&mut group);
             // A renamed file takes its own text before a copy can.
             group.sort_by_key(|it| !self.is_renamed(it, suspects));
         }
 
-        let (first_new, mut is_complete) = (self.next_id, true);
-        for candidate in &group {
+        let first_new = self.next_id;
+        let is_complete = self.identify_each(&group, suspects, now);
+        if group.iter().any(|it| it.role == Role::Generation) {
+            self.drop_late_archives(log, first_new);
+        }
+        is_complete
+    }
+
+    fn build(&self, suspects: &mut Suspects) {
+        if std::mem::replace(&mut suspects.is_built, true) {
+            return;
+        }
+        for (id, text) in &self.texts {
+            suspects.by_head.insert((text.position.print.sum, text.log.clone(), *id));
+            if text.location.is_none() {
+                suspects.missing_by_inode.insert(text.position.stat.inode, *id);
+            }
+        }
+    }
+
+    /// Identifies `candidates` in their order. Returns whether that is complete.
+    pub(super) fn identify_each(
+        &mut self,
+        candidates: &[Candidate],
+        suspects: &mut Suspects,
+        now: Now,
+    ) -> bool {
+        let mut is_complete = true;
+        for candidate in candidates {
+            self.build(suspects);
             match self.identify(candidate, suspects, now) {
                 Ok(Outcome::Done) => {}
                 Ok(Outcome::Retry) => is_complete = false,
@@ -100,9 +121,6 @@ impl Catalog {
                     self.problems.push(problem);
                 }
             }
-        }
-        if group.iter().any(|it| it.role == Role::Generation) {
-            self.drop_late_archives(log, first_new);
         }
         is_complete
     }
@@ -227,6 +245,7 @@ impl Catalog {
                 self.continue_in(id, &mut file, is_shortened, now).map_err(failed)?;
                 Some(id)
             }
+            None if self.is_being_refilled(&file, now) => return Ok(Outcome::Wait),
             None => self.adopt(&mut file, now).map_err(failed)?,
         };
         if let Some((id, text)) = moved.and_then(|id| self.texts.get_key_value(&id)) {
@@ -404,7 +423,7 @@ impl Catalog {
         }
 
         let is_skipped = self.skipped.is_some_and(|it| it.all) || self.is_skipped_archive(file);
-        let end = if is_skipped && !is_archive { stat.size } else { 0 };
+        let end = if is_skipped && !is_archive { stat.size } else { self.skip_moved_lines(file)? };
         let mut position = FilePosition {
             path: candidate.path.clone(),
             log: Some(candidate.log.path()),
@@ -414,13 +433,14 @@ impl Catalog {
                 _ => Fingerprint::of(&mut file.content, end)?,
             },
             stat,
-            unread: if is_skipped { 0 } else { stat.size },
+            unread: if is_skipped { 0 } else { stat.size - end },
             since: self
                 .generations(&candidate.log)
                 .next_back()
                 .map_or(self.since, |(_, it)| it.position.since),
             finished: (is_skipped && is_archive).then_some(stat.size),
             is_archive,
+            is_rotated: candidate.fits_scheme,
             // So that `bind` records the place.
             gone_ms: Some(now.wall_ms),
             ..FilePosition::default()
@@ -430,6 +450,7 @@ impl Catalog {
         }
         if let Some(blank) = candidate.blank.and_then(|id| self.texts.get(&id)) {
             position.is_rotated = blank.position.is_rotated;
+            position.current_until = blank.position.current_until;
         }
         candidate.blank.into_iter().for_each(|id| self.remove(id));
 

@@ -77,8 +77,10 @@ impl Unknown<'_> {
     fn is_named_after(&self, text: &Text) -> bool {
         let position = &text.position;
         let names = [name_of(&position.path), name_of(position.real_path())];
-        let is_rotation = is_rotated_name(&self.name)
-            && names.iter().any(|name| log_name(name) == log_name(&self.name))
+        let has_rotated_name = self.candidate.fits_scheme && self.candidate.log == text.log
+            || is_rotated_name(&self.name)
+                && names.iter().any(|name| log_name(name) == log_name(&self.name));
+        let is_rotation = has_rotated_name
             && (position.is_rotated || !is_rotated_name(names[0]) || self.content.is_archive());
         is_rotation || names.iter().any(|name| extends(&self.name, name))
     }
@@ -178,7 +180,11 @@ impl Catalog {
             && file.name == name_of(&position.path)
             && !is_rotated_name(&file.name);
         let shared = reach.max(position.print.head);
-        if is_superseded || !self.is_related(file, text, shared) && !file.is_distinctive(shared) {
+        let is_backup = position.is_continued && file.candidate.role == Role::Relative;
+        if is_superseded
+            || is_backup
+            || !self.is_related(file, text, shared) && !file.is_distinctive(shared)
+        {
             return Ok(None);
         }
 

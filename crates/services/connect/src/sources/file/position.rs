@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::content::{Inode, Stat};
 use super::decoder::Cursor;
 use super::fingerprint::Fingerprint;
-use super::rotated_names::log_path;
+use super::rotated_names::{is_rotated_name, log_path, name_of};
 
 /// The key under which releases up to 0.5 stored the last positions of rotated files.
 pub(super) const ROTATED: &str = "rotated";
@@ -57,11 +57,30 @@ pub(super) struct FilePosition {
     /// Whether the file went while the pipe was not looking, and so may have had more lines.
     #[serde(skip_serializing_if = "Not::not")]
     pub(super) went_unseen: bool,
+    /// Whether the lines after the position have moved into another generation.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub(super) is_continued: bool,
+    /// When the file was last known to have the name of its log, in nanoseconds. It is set until
+    /// the generations between this one and the current one are accounted for.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) current_until: Option<i64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) gap: Option<Gap>,
     /// Whether the loss of the file's rest waits for the user to accept it.
     #[serde(skip_serializing_if = "Not::not")]
     pub(super) is_reported: bool,
     /// Absent if the writer skipped gzip files by default.
     pub(super) knows_gzip: bool,
+}
+
+/// Later generations of a log that the pipe has not read.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Gap {
+    /// The indexes of the rotated files imply one with this path.
+    Deleted(String),
+    /// These files may be generations, or the logs of other programs.
+    Uncertain(Vec<String>),
 }
 
 impl FilePosition {
@@ -78,6 +97,11 @@ impl FilePosition {
     /// Whether the file was empty, so that no content identifies it.
     pub(super) fn is_blank(&self) -> bool {
         self.print.head == 0 && self.reach() == 0
+    }
+
+    /// Whether the file was last seen under the name to which its program writes.
+    pub(super) fn was_written(&self) -> bool {
+        !self.is_rotated && !is_rotated_name(name_of(&self.path))
     }
 
     pub(super) fn log_path(&self) -> String {

@@ -2,7 +2,7 @@
 
 use super::catalog::{Catalog, IgnoreReason, Now};
 use super::patterns::{Problem, Severity};
-use super::position::FilePosition;
+use super::position::{FilePosition, Gap};
 
 /// How many failures the pipe's status names.
 const FAILURES_MAX: usize = 3;
@@ -46,15 +46,31 @@ impl Catalog {
 
     /// Why the output of `pipe` lacks lines, if it does.
     pub(super) fn failure(&self, pipe: &str, now: Now) -> Option<String> {
-        let losses = self.losses(now).map(|(_, text)| describe_loss(&text.position));
-        let losses = summary(losses.collect()).map(|losses| {
-            format!(
-                "{losses}: put the file back or add its new path to source.paths, or run \
-                 `keld pipe resume {pipe} --accept-gaps`"
-            )
+        let (mut losses, mut doubts) = (Vec::new(), Vec::new());
+        for (id, text) in self.losses(now) {
+            let position = &text.position;
+            losses.extend(self.has_lost_rest(id, position, now).then(|| describe_loss(position)));
+            match &position.gap {
+                Some(Gap::Deleted(path)) => {
+                    losses.push(format!("the lines of {path} are lost, because the file is gone"));
+                }
+                Some(Gap::Uncertain(paths)) => {
+                    let (paths, log) = (paths.join(", "), text.log.path());
+                    doubts.push(format!("{paths} may have been rotated from {log}"));
+                }
+                None => {}
+            }
+        }
+
+        let accept = format!("run `keld pipe resume {pipe} --accept-gaps`");
+        let losses = summary(losses).map(|losses| {
+            format!("{losses}: put the file back or add its new path to source.paths, or {accept}")
+        });
+        let doubts = summary(doubts).map(|doubts| {
+            format!("{doubts}: add each such file to source.paths, or {accept} to skip it")
         });
         let failures = self.all_problems().filter(|it| it.severity != Severity::Warning);
         let failures = summary(failures.map(|it| it.text.clone()).collect());
-        losses.into_iter().chain(failures).reduce(|all, it| format!("{all}; {it}"))
+        losses.into_iter().chain(doubts).chain(failures).reduce(|all, it| format!("{all}; {it}"))
     }
 }

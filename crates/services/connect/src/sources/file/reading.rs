@@ -81,6 +81,7 @@ impl Catalog {
             has_lines
                 && *other_id != id
                 && !other.is_current
+                && !other.awaits_successor
                 && other.problem.is_none()
                 && (other.location.is_some() || self.readers.contains_key(other_id))
         })
@@ -100,13 +101,20 @@ impl Catalog {
 
         let mut taken = 0;
         for id in self.readers_in_turn() {
+            let awaits_successor = self.awaits_successor(id);
+            let has_new_successor = self.needs_scan && self.has_unidentified_successor(id);
             let (Some(text), Some(reader)) = (self.texts.get_mut(&id), self.readers.get_mut(&id))
             else {
                 continue;
             };
+            text.awaits_successor = awaits_successor;
+            if awaits_successor {
+                self.searches.entry(text.log.clone()).or_insert(now.monotonic);
+                continue;
+            }
             let awaits_scan =
                 text.is_suspect || text.is_unidentified() || text.growth == Growth::Unscanned;
-            if taken >= ROUND_BYTES || awaits_scan {
+            if taken >= ROUND_BYTES || awaits_scan || has_new_successor {
                 continue;
             }
             match reader.fetch(&text.position.print, text.changed_at) {
@@ -116,6 +124,12 @@ impl Catalog {
             }
         }
         has_opened || taken > 0
+    }
+
+    /// Whether the log's empty file has got lines, which may also have been appended to `id`.
+    fn has_unidentified_successor(&self, id: TextId) -> bool {
+        let last = self.texts.get(&id).and_then(|it| self.generations(&it.log).next_back());
+        last.is_some_and(|(_, it)| it.is_unidentified() && it.progress == Progress::Unread)
     }
 
     fn readers_in_turn(&self) -> Vec<TextId> {

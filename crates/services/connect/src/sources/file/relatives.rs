@@ -15,6 +15,9 @@ use super::rotated_names::{
     NameAge, directory_of, extends, is_rotated_name, log_name, name_of, shape, stem, uncompressed,
 };
 
+/// In a directory with more names than this, a copy of a log must start with the log's name.
+const NAMES_MAX: usize = 1000;
+
 /// The directories to search, each with a name that the log has there. The value is whether a file
 /// with a rotated form of that name belongs to the log.
 type Homes = BTreeMap<(PathBuf, String), bool>;
@@ -148,7 +151,13 @@ impl Search<'_> {
             let renamed = listing.with_inode(position.stat.inode);
             let entry = renamed.and_then(|name| self.entry(directory, &name.text));
             let entry = entry.filter(|it| it.stat.is_same_file(&position.stat));
-            found.extend(entry.map(|entry| self.candidate(entry, &history.path, Role::Relative)));
+            // A log that was empty has only its inode to show, which another file may have reused.
+            let is_log = position.is_blank()
+                && position.current_until.is_some()
+                && (position.stat.created != 0
+                    || renamed.is_some_and(|it| it.text.to_string_lossy().contains(stem(log))));
+            let role = if is_log { Role::Generation } else { Role::Relative };
+            found.extend(entry.map(|entry| self.candidate(entry, &history.path, role)));
         }
 
         // The rotated files beside another log of the same name are that one's.
@@ -157,10 +166,13 @@ impl Search<'_> {
             && namesake.is_some_and(|it| self.is_other_log(history, &directory.join(&it.text)));
         let oldest = history.missing.iter().map(|it| it.stat.modified - COPY_AGE_MAX_NS).min();
         let is_log_named = self.catalog.patterns.matches(&self.log.path());
+        let is_loose = listing.names.len() <= NAMES_MAX
+            && history.missing.iter().any(|it| it.went_unseen || it.unread > 0 || it.awaits_copy);
 
-        for name in listing.starting_with(stem(log)) {
+        for name in listing.starting_with(if is_loose { "" } else { stem(log) }) {
             let text = name.text.to_string_lossy();
-            if is_foreign || self.known.contains(&name.inode) || !extends(&text, stem(log)) {
+            let is_related = extends(&text, stem(log)) || is_loose && text.contains(stem(log));
+            if is_foreign || !is_related || self.known.contains(&name.inode) {
                 continue;
             }
             let is_rotation = text != log && log_name(&text) == log;
@@ -223,6 +235,7 @@ impl Search<'_> {
     }
 
     fn candidate(&self, entry: Entry, path: &str, role: Role) -> Candidate {
-        Candidate { entry, log: self.log.clone(), path: path.to_owned(), role, blank: None }
+        let (log, path) = (self.log.clone(), path.to_owned());
+        Candidate { entry, log, path, role, fits_scheme: false, blank: None }
     }
 }

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::candidate::{Candidate, Role};
-use super::catalog::{Catalog, Growth, IgnoreReason, LogKey, Now, Progress, TextId};
+use super::catalog::{Catalog, Growth, IgnoreReason, LogKey, Now, Progress, Text, TextId};
 use super::content::{Content, Inode, Stat};
 use super::directories::{Directories, link_target};
 use super::fingerprint::{HEAD_BYTES, Likeness};
@@ -47,13 +47,17 @@ impl Catalog {
         let mut logs = BTreeSet::new();
         let mut filled = HashMap::new();
         let mut known = self.locate_all(&mut named, &mut logs, &mut filled, now);
+        for log in self.searches.keys().cloned().collect::<Vec<_>>() {
+            self.skip_appended_copies(&log);
+        }
         self.review_ignored(&mut logs);
         known.extend(self.ignored.keys());
         named.retain(|inode, _| !known.contains(inode));
         logs.extend(self.rotated_logs(&known, &directories));
 
         let candidates = self.candidates(named, logs, &known, &mut directories);
-        let mut groups: BTreeMap<LogKey, Vec<Candidate>> = BTreeMap::new();
+        let mut groups: BTreeMap<LogKey, Vec<Candidate>> =
+            self.searches.keys().map(|log| (log.clone(), Vec::new())).collect();
         for candidate in candidates.into_values().chain(filled.into_values()) {
             groups.entry(candidate.log.clone()).or_default().push(candidate);
         }
@@ -70,7 +74,17 @@ impl Catalog {
                     .filter_map(|it| it.entry.path.parent())
                     .any(|it| directories.has_changed(it));
             self.needs_scan |= is_changing;
-            if is_changing || !self.identify_all(&log, group, &mut suspects, now) {
+            let is_settled = !is_changing && {
+                let is_complete = self.identify_all(&log, group, &mut suspects, now);
+                self.find_middle_generations(
+                    &log,
+                    is_complete,
+                    &mut directories,
+                    &mut suspects,
+                    now,
+                )
+            };
+            if !is_settled {
                 self.searches.entry(log).or_insert(now.monotonic);
             }
         }
@@ -150,6 +164,9 @@ impl Catalog {
         let is_first = self.skipped.is_some();
         let interval_ms = i64::try_from(self.scan_interval().as_millis()).unwrap_or(0);
         let is_unseen = is_first || now.wall_ms - self.looked_ms > interval_ms + UNSEEN_AFTER_MS;
+        if is_unseen {
+            self.watched_since_ms = now.wall_ms;
+        }
 
         for text in self.texts.values_mut().filter(|it| it.growth == Growth::Unscanned) {
             text.growth = Growth::Scanned;
@@ -177,14 +194,31 @@ impl Catalog {
             if is_changed || is_first {
                 logs.insert(log.clone());
             }
+            let last = text.location.as_deref().unwrap_or_else(|| match is_named {
+                true => Path::new(&position.path),
+                false => Path::new(position.real_path()),
+            });
+            // A log that was empty may have been filled and truncated any number of times.
+            let may_be_rotated = entry.path != last
+                || !is_named && text.is_current
+                || is_unseen && is_changed && position.is_blank();
+            if is_first && position.current_until.is_some() {
+                self.searches.entry(log.clone()).or_insert(now.monotonic);
+            }
+            if may_be_rotated {
+                self.note_rotation(id, now);
+            }
+
+            let Some(Text { position, .. }) = self.texts.get(&id) else { continue };
             if position.is_blank() && entry.stat.size > 0 {
                 // A copy starts empty too, so the file's first text is identified like a new file.
                 let role = if is_named { Role::Named } else { Role::Generation };
                 let path =
                     if is_named { entry.path.display().to_string() } else { position.path.clone() };
-                let candidate =
-                    Candidate { entry: entry.clone(), log, path, role, blank: Some(id) };
-                filled.insert(entry.stat.inode, candidate);
+                let (entry, blank) = (entry.clone(), Some(id));
+                let inode = entry.stat.inode;
+                filled
+                    .insert(inode, Candidate { entry, log, path, role, fits_scheme: false, blank });
             } else if is_changed && !self.confirm(id, &entry) {
                 self.lose(id, true, is_unseen, now);
                 if is_named {
@@ -313,8 +347,9 @@ impl Catalog {
             let path = entry.path.display().to_string();
             let log = LogKey::new(&log_path(&path));
             logs.entry(log.clone()).or_default().push(entry.path.clone());
+            let (role, fits_scheme) = (Role::Named, false);
             candidates
-                .insert(inode, Candidate { entry, log, path, role: Role::Named, blank: None });
+                .insert(inode, Candidate { entry, log, path, role, fits_scheme, blank: None });
         }
 
         for (log, new) in &logs {

@@ -2,13 +2,17 @@
 
 mod failures;
 mod identity;
+mod moved_lines;
 mod rotation;
 mod tables;
+mod unusual_names;
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::fs::{self, File};
+use std::fs::{self, File, Metadata};
 use std::io::Write as _;
 use std::ops::RangeInclusive;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
@@ -25,6 +29,16 @@ use crate::worker_context::AllowedDirectories;
 
 const START: Duration = Duration::from_secs(1_800_000_000);
 const STEP: Duration = Duration::from_millis(250);
+
+thread_local! {
+    /// The creation times of the test's files on the simulated clock, by inode.
+    static CREATED: RefCell<BTreeMap<u64, Duration>> = const { RefCell::new(BTreeMap::new()) };
+}
+
+/// Replaces the creation time of a file, which a test cannot set.
+pub(super) fn simulated_creation(metadata: &Metadata) -> Option<Duration> {
+    CREATED.with_borrow(|it| it.get(&metadata.ino()).copied())
+}
 
 /// Numbered log lines.
 fn lines(numbers: RangeInclusive<usize>) -> String {
@@ -79,7 +93,13 @@ impl Source {
     fn open(&self, name: &str) -> File {
         let path = self.path(name);
         fs::create_dir_all(path.parent().expect("a parent")).expect("created");
-        File::options().create(true).append(true).open(path).expect("opened")
+        let is_new = !path.exists();
+        let file = File::options().create(true).append(true).open(path).expect("opened");
+        if is_new {
+            let inode = file.metadata().expect("metadata").ino();
+            CREATED.with_borrow_mut(|it| it.insert(inode, START + self.clock));
+        }
+        file
     }
 
     fn append(&mut self, name: &str, text: impl AsRef<[u8]>) {
@@ -93,6 +113,17 @@ impl Source {
 
     fn copy(&mut self, from: &str, to: &str) {
         self.overwrite(to, fs::read(self.path(from)).expect("read"));
+    }
+
+    /// Gives `name` a new file, as `sed -i` does.
+    fn replace(&mut self, name: &str, text: impl AsRef<[u8]>) {
+        self.append("t", text);
+        self.rename("t", name);
+    }
+
+    fn append_and_truncate(&mut self, from: &str, to: &str) {
+        self.append(to, fs::read(self.path(from)).expect("read"));
+        self.overwrite(from, "");
     }
 
     fn rename(&self, from: &str, to: &str) {
@@ -117,7 +148,9 @@ impl Source {
     }
 
     fn start(&self) -> Catalog {
-        let paths = format!("{}/{}", self.root.path().display(), self.pattern);
+        let root = self.root.path().display();
+        let globs: Vec<_> = self.pattern.split(',').map(|it| format!("{root}/{it}")).collect();
+        let paths = globs.join(",");
         let own = [("source", "file"), ("source.paths", paths.as_str()), ("source.zone", "UTC")];
         let settings = own.into_iter().chain(self.settings.iter().copied());
         let settings = settings.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
@@ -126,7 +159,7 @@ impl Source {
 
         let format = Arc::new(RecordFormat::new(options, &[]).expect("valid"));
         let patterns = Patterns {
-            globs: vec![Glob::parse(&paths).expect("valid")],
+            globs: globs.iter().map(|it| Glob::parse(it).expect("valid")).collect(),
             folders: AllowedDirectories::Below(vec![self.root.path().to_owned()]),
             reads_all_archives: true,
             ratio_max: format.ratio_max,
@@ -179,6 +212,14 @@ impl Source {
 
     fn failure(&self) -> Option<String> {
         self.catalog.as_ref().expect("running").failure("logs", self.now())
+    }
+
+    /// Does what the pipe does for a loss, and then for `keld pipe resume --accept-gaps`.
+    fn accept_gaps(&mut self) {
+        let now = self.now();
+        for is_accepted in [false, true] {
+            self.catalog.as_mut().expect("running").settle_losses(is_accepted, now);
+        }
     }
 
     /// Checks that the lines 1 to `last` arrive once and in order, also after a restart.

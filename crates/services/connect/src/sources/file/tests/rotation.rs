@@ -185,17 +185,27 @@ fn lines_in_reserved_space_and_behind_a_hole_are_read() {
     assert_eq!(source.records.len(), 20);
 }
 
+/// A function that stops the source, runs it for a random time, or does nothing.
+fn pauses(seed: u64) -> impl FnMut(&mut Source) {
+    let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
+    let mut random = move |below: u64| {
+        state =
+            state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        u32::try_from((state >> 33) % below).expect("small")
+    };
+    move |source: &mut Source| match random(6) {
+        0 => source.stop(),
+        1 => source.step(1 + random(12)),
+        2 if source.catalog.is_some() => source.step(1),
+        _ => {}
+    }
+}
+
 /// Rotates as logrotate does, and lets the source run or stop between any two steps.
 #[test]
 fn random_rotations_lose_and_repeat_nothing() {
     for seed in 0..48_u64 {
-        let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
-        let mut random = move |below: u64| {
-            state = state
-                .wrapping_mul(6_364_136_223_846_793_005)
-                .wrapping_add(1_442_695_040_888_963_407);
-            u32::try_from((state >> 33) % below).expect("small")
-        };
+        let mut pause = pauses(seed);
         let (is_copied, is_compressed, is_dated) = (seed & 1 > 0, seed & 2 > 0, seed & 4 > 0);
         let mut source = Source::new(if seed & 8 > 0 { "logs/*.log*" } else { "logs/*.log" });
         let banner = "# a banner that every generation has\n".repeat(seed as usize / 16 * 5);
@@ -205,12 +215,6 @@ fn random_rotations_lose_and_repeat_nothing() {
 
         let mut last = 0;
         for generation in 0..6 {
-            let mut pause = |source: &mut Source| match random(6) {
-                0 => source.stop(),
-                1 => source.step(1 + random(12)),
-                2 if source.catalog.is_some() => source.step(1),
-                _ => {}
-            };
             for count in [1, generation * 4] {
                 source.append("a.log", lines(last + 1..=last + count));
                 last += count;
@@ -240,6 +244,41 @@ fn random_rotations_lose_and_repeat_nothing() {
                 source.compress(&name, &format!("{name}.gz"));
                 pause(&mut source);
             }
+        }
+        source.append("a.log", lines(last + 1..=last + 1));
+        source.expect(last + 1, &format!("seed {seed}"));
+    }
+}
+
+/// Rotates as shell scripts do: to other names, by appending, or by keeping the last lines.
+#[test]
+fn random_rotations_by_scripts_lose_and_repeat_nothing() {
+    for seed in 0..48_u64 {
+        let mut pause = pauses(seed);
+        let mut source = Source::new("logs/a.log");
+        source.append("a.log", lines(1..=10));
+        source.run(3);
+
+        let (mut first, mut last) = (1, 10);
+        for generation in 1..=6 {
+            for count in [1, generation * 4] {
+                source.append("a.log", lines(last + 1..=last + count));
+                last += count;
+                pause(&mut source);
+            }
+
+            let kept = source.numbers().len() - 4;
+            match seed % 6 {
+                0 => source.rename("a.log", &format!("a_old{generation}.log")),
+                1 => source.rename("a.log", &format!("@4000000067abcdef0000000{generation}.s")),
+                2 => source.rename("a.log", &format!("arch/2027-01-0{generation}/a.log")),
+                3 => source.append_and_truncate("a.log", "a.log.old"),
+                4 if kept > first => source.overwrite("a.log", lines(kept..=last)),
+                5 if kept > first => source.replace("a.log", lines(kept..=last)),
+                _ => {}
+            }
+            first = kept;
+            pause(&mut source);
         }
         source.append("a.log", lines(last + 1..=last + 1));
         source.expect(last + 1, &format!("seed {seed}"));

@@ -1,0 +1,363 @@
+//! Finds lines that were read at another offset of a file: in a log whose first lines were removed,
+//! and in a file to which a log was appended. All functions do blocking I/O.
+
+use std::collections::HashMap;
+use std::io;
+use std::sync::LazyLock;
+
+use regex::bytes::Regex;
+
+use super::candidate::Role;
+use super::catalog::{Catalog, LogKey, Now, Progress, Text, TextId};
+use super::content::{Content, READ_BYTES, index, slice};
+use super::decoder::Cursor;
+use super::fingerprint::{Fingerprint, HEAD_BYTES, Likeness, SAMPLE_BYTES, line_sum, line_sums};
+use super::likeness::Unknown;
+use super::position::FilePosition;
+
+/// How many of a log's last generations are compared.
+const RECENT_MAX: usize = 8;
+
+/// How much of the end of a file is compared with its successor.
+const END_BYTES_MAX: u64 = 1 << 20;
+
+/// For how long a truncated log may get its last lines back, in milliseconds.
+const REFILL_MS: i64 = 3000;
+
+/// This many equal lines with times are not written twice by chance.
+const TIMED_LINES: usize = 4;
+
+/// A time of day or a Unix time. A group matches if it has milliseconds.
+static TIME: LazyLock<Regex> = LazyLock::new(|| {
+    let pattern = r"(?-u)(?:[0-2][0-9]:[0-5][0-9]:[0-6][0-9]|\b[12][0-9]{9})([.,]?[0-9]{3})?";
+    Regex::new(pattern).expect("a valid expression")
+});
+
+/// Reads the complete lines before `limit`.
+struct LineScanner {
+    chunk: Vec<u8>,
+    /// The byte position of `chunk`, and the next line's index in it.
+    first: u64,
+    next: usize,
+    limit: u64,
+}
+
+impl LineScanner {
+    fn new(first: u64, limit: u64) -> Self {
+        Self { chunk: Vec::new(), first, next: 0, limit }
+    }
+
+    /// The next line and the byte position after it. A long line may lack its start.
+    fn read(&mut self, content: &mut Content) -> io::Result<Option<(&[u8], u64)>> {
+        loop {
+            let start = self.next;
+            if let Some(at) = self.chunk.iter().skip(start).position(|it| *it == b'\n') {
+                self.next = start + at + 1;
+                let end = self.next as u64;
+                return Ok(Some((slice(&self.chunk, start as u64, end), self.first + end)));
+            }
+
+            let fetched = self.first + self.chunk.len() as u64;
+            let more = content.read(fetched, self.limit.min(fetched + READ_BYTES))?;
+            if more.is_empty() {
+                return Ok(None);
+            }
+            let dropped = start.max(self.chunk.len().saturating_sub(index(SAMPLE_BYTES)));
+            self.chunk.drain(..dropped);
+            self.chunk.extend(more);
+            (self.first, self.next) = (self.first + dropped as u64, 0);
+        }
+    }
+}
+
+/// Consecutive lines of a file that are among the last lines of a generation, in their order.
+#[derive(Clone, Copy, Default, Debug)]
+struct Overlap {
+    /// Whether the first of them is the first line that was scanned.
+    is_at_start: bool,
+    /// The indexes of the first line and after the last one, among those of the generation.
+    first: usize,
+    next: usize,
+    lines: usize,
+    /// How many occur only once in the generation, and how many of those have a time.
+    unique: usize,
+    timed: usize,
+    has_milliseconds: bool,
+    /// Whether they end with the generation's last line.
+    is_complete: bool,
+    /// The byte position after them.
+    end: u64,
+}
+
+impl Overlap {
+    /// Whether a program is unlikely to have written these lines again. `known` is the number of
+    /// the generation's lines that are compared.
+    fn is_distinctive(&self, known: usize) -> bool {
+        let is_suffix = self.is_complete && (self.is_at_start || self.lines == known);
+        let is_exact = self.is_at_start && self.lines == self.next - self.first;
+        self.timed >= TIMED_LINES
+            || is_suffix && (self.timed >= 2 || self.has_milliseconds)
+            || is_suffix && is_exact && self.unique >= 3
+    }
+}
+
+/// Finds the lines with the checksums `sums` among those of `scanner`. The bytes before them can
+/// be compared too if the lines are the last ones of `print`.
+fn find_overlap(
+    content: &mut Content,
+    mut scanner: LineScanner,
+    sums: &[u32],
+    print: Option<&Fingerprint>,
+) -> io::Result<Option<Overlap>> {
+    let mut known = HashMap::with_capacity(sums.len());
+    for (at, sum) in sums.iter().enumerate() {
+        known.entry(*sum).and_modify(|it: &mut (usize, bool)| it.1 = false).or_insert((at, true));
+    }
+
+    let (mut run, mut found): (Option<Overlap>, Option<Overlap>) = (None, None);
+    let mut number = 0_u64;
+    while !sums.is_empty()
+        && found.is_none_or(|it| it.next < sums.len())
+        && let Some((line, end)) = scanner.read(content)?
+    {
+        number += 1;
+        let sum = line_sum(line);
+        let Some(&(first, is_unique)) = known.get(&sum) else {
+            run = None;
+            continue;
+        };
+
+        // Any lines may have been deleted. The first one may also be cut.
+        let continued = run.and_then(|run| {
+            let skipped = sums.get(run.next..)?.iter().position(|it| *it == sum)?;
+            Some(Overlap { next: run.next + skipped + 1, ..run })
+        });
+        let may_start = number <= 2 || first == 0 || found.is_some();
+        let started =
+            Overlap { is_at_start: number == 1, first, next: first + 1, ..Overlap::default() };
+        run = continued.or(may_start.then_some(started));
+        let Some(run) = &mut run else { continue };
+
+        let time = TIME.captures(line).filter(|_| is_unique);
+        run.lines += 1;
+        run.unique += usize::from(is_unique);
+        run.timed += usize::from(time.is_some());
+        run.has_milliseconds |= time.is_some_and(|it| it.get(1).is_some());
+        (run.is_complete, run.end) = (sums.last() == Some(&sum), end);
+
+        // A stack trace has its time only in its first line.
+        let tail = match print.filter(|_| run.is_complete && run.unique > 0) {
+            Some(print) => print.tail_before(content, end)?,
+            None => None,
+        };
+        if run.is_distinctive(sums.len()) || tail.is_some_and(|it| TIME.is_match(&it)) {
+            found = Some(*run);
+        }
+    }
+    Ok(found)
+}
+
+/// Whether `content`, which has the generation at `host`, continues at that position with a copy
+/// of the generation at `copied`.
+fn has_copy_next(host: &FilePosition, content: &mut Content, copied: &FilePosition) -> bool {
+    let offset = host.reach();
+    let Ok(start) = content.read(offset, offset + HEAD_BYTES) else { return false };
+    if offset == 0 || copied.print.head == 0 || copied.is_continued {
+        return false;
+    }
+
+    // A program may write the same lines to a renamed log and to its successor, but not to a copy.
+    let is_copy = host.stat.created > copied.stat.created && copied.reach() > 0;
+    let is_timed = TIME.is_match(slice(&start, 0, copied.print.head));
+    match copied.print.compare_from(content, offset, copied.reach()) {
+        Ok(Likeness::Covers) => is_copy || is_timed,
+        Ok(Likeness::Shorter(verified)) => {
+            is_copy && verified > 0 || is_timed && verified >= HEAD_BYTES
+        }
+        Ok(Likeness::Differs) | Err(_) => false,
+    }
+}
+
+/// The byte position near the end of `content` at which the generation at `copied` starts.
+fn find_start(content: &mut Content, copied: &FilePosition) -> io::Result<Option<u64>> {
+    let length = content.length()?;
+    let from = length.saturating_sub(copied.length() + END_BYTES_MAX);
+    let mut scanner = LineScanner::new(from, length);
+    while let Some((line, end)) = scanner.read(content)? {
+        let start = end - line.len() as u64;
+        if start > 0
+            && copied.print.has_first_sample(line)
+            && TIME.is_match(slice(line, 0, copied.print.head))
+            && copied.print.compare_from(content, start, 0)? == Likeness::Covers
+        {
+            return Ok(Some(start));
+        }
+    }
+    Ok(None)
+}
+
+impl Catalog {
+    /// The generation that has last left the name of `log`, if that was recent.
+    fn predecessor(&self, log: &LogKey) -> Option<(TextId, &Text)> {
+        let mut recent = self.generations(log).rev().take(RECENT_MAX);
+        recent.find(|(_, it)| it.position.current_until.is_some() && !it.position.is_blank())
+    }
+
+    /// Whether `file` was just truncated, and grows so fast that its last lines may be coming back.
+    pub(super) fn is_being_refilled(&self, file: &Unknown, now: Now) -> bool {
+        let is_just_truncated = |(_, Text { position, .. }): (TextId, &Text)| {
+            position.awaits_copy && position.gone_ms.is_some_and(|it| now.wall_ms - it < REFILL_MS)
+        };
+        file.content.stat.size >= READ_BYTES
+            && file.is_being_written(now)
+            && self.predecessor(&file.candidate.log).is_some_and(is_just_truncated)
+    }
+
+    /// The length of the start of the new `file` that its log's last generation has too.
+    pub(super) fn skip_moved_lines(&mut self, file: &mut Unknown) -> io::Result<u64> {
+        if self.format.rows.is_some() || file.content.is_archive() || file.start.is_empty() {
+            return Ok(0);
+        }
+        let Some((id, text)) = self.predecessor(&file.candidate.log) else { return Ok(0) };
+        let (position, size) = (&text.position, file.content.stat.size);
+        let is_log = file.candidate.role == Role::Named && !file.candidate.is_rotation();
+
+        if self.is_readable(id, text) {
+            // The former file is read to its end, so the new one is compared with that.
+            let former = self.open_text(id, None).filter(|it| is_log && !it.is_archive());
+            let Some(mut former) = former else { return Ok(0) };
+            let length = former.stat.size;
+            let is_rotated = text.location.is_some() || position.is_rotated;
+            let compared = if is_rotated { size + SAMPLE_BYTES } else { length };
+            let from = length.saturating_sub(compared.min(END_BYTES_MAX));
+            let sums = line_sums(&former.read(from, length)?, from > 0, usize::MAX);
+            let scanner = LineScanner::new(0, size.min(length.saturating_sub(1)));
+            let overlap = find_overlap(&mut file.content, scanner, &sums, None)?;
+            let is_proven = |it: &Overlap| !is_rotated || it.is_complete && it.timed >= TIMED_LINES;
+            return Ok(overlap.filter(is_proven).map_or(0, |it| it.end));
+        }
+
+        // A rotated file has the lines if the log was appended to it.
+        let limit = match is_log {
+            true => position.reach().saturating_sub(1),
+            false if position.awaits_copy && !position.is_continued => size,
+            false => 0,
+        };
+        let (print, scanner) = (&position.print, LineScanner::new(0, limit.min(size)));
+        let Some(overlap) = find_overlap(&mut file.content, scanner, &print.lines, Some(print))?
+        else {
+            return Ok(0);
+        };
+        if overlap.is_complete {
+            self.hand_over(id, size - overlap.end);
+        } else if let Some(text) = self.texts.get_mut(&id) {
+            text.position.went_unseen = false;
+            self.unsaved.insert(id);
+        }
+        Ok(overlap.end)
+    }
+
+    /// Notes that another generation has the next `bytes` after the position of the missing `id`.
+    fn hand_over(&mut self, id: TextId, bytes: u64) {
+        let Some(Text { position, progress, .. }) = self.texts.get_mut(&id) else { return };
+        let pending = position.reach() - position.cursor.end();
+        position.unread = position.unread.saturating_sub(bytes + pending);
+        (position.is_continued, position.went_unseen) = (true, false);
+        *progress = Progress::Read;
+        self.readers.remove(&id);
+        self.unsaved.insert(id);
+    }
+
+    /// Whether the next bytes of the open, rotated file `id` are a copy of a later generation. The
+    /// file then waits until that generation is missing.
+    pub(super) fn awaits_successor(&mut self, id: TextId) -> bool {
+        let (Some(text), Some(reader)) = (self.texts.get(&id), self.readers.get_mut(&id)) else {
+            return false;
+        };
+        let may_have_copy = text.is_rotated_file()
+            && self.format.rows.is_none()
+            && reader.has_more()
+            && reader.fetched() == text.position.reach();
+        let Some(content) = reader.content.as_mut().filter(|it| may_have_copy && !it.is_archive())
+        else {
+            return false;
+        };
+
+        let later = self.by_log.range((text.log.clone(), id + 1)..=(text.log.clone(), TextId::MAX));
+        let mut later = later.rev().take(RECENT_MAX).filter_map(|(_, id)| self.texts.get(id));
+        later.any(|it| has_copy_next(&text.position, content, &it.position))
+    }
+
+    /// Lets the rotated files of `log` skip the lines that were read before they were appended.
+    pub(super) fn skip_appended_copies(&mut self, log: &LogKey) {
+        if self.format.rows.is_some() {
+            return;
+        }
+        let recent = self.generations(log).rev().take(RECENT_MAX).filter(|(id, it)| {
+            !self.is_readable(*id, it) && !it.position.is_continued && !it.position.is_blank()
+        });
+        let missing: Vec<_> = recent.map(|(id, _)| id).collect();
+
+        for id in missing.into_iter().rev() {
+            let hosts = self.generations(log).rev();
+            let hosts = hosts.filter(|(host, it)| *host < id && it.is_rotated_file());
+            let hosts: Vec<_> = hosts.take(RECENT_MAX).map(|(host, _)| host).collect();
+            // The reader of a file reports its errors.
+            for host in hosts {
+                if self.skip_appended_copy(host, id).unwrap_or(false) {
+                    break;
+                }
+            }
+        }
+    }
+
+    /// Returns whether the file of `host` has a copy of the missing generation `id`.
+    fn skip_appended_copy(&mut self, host: TextId, id: TextId) -> io::Result<bool> {
+        let (Some(own), Some(copied)) = (self.texts.get(&host), self.texts.get(&id)) else {
+            return Ok(false);
+        };
+        let (own, copied) = (&own.position, &copied.position);
+        // A host with a backlog reads on into a copy of which no line has been written.
+        let may_be_ahead =
+            copied.reach() == 0 && !own.is_archive && own.stat.modified >= copied.stat.modified;
+        let is_possible = own.unread > 0 || may_be_ahead && copied.unread > 0;
+        let Some(mut content) = is_possible.then(|| self.open_text(host, None)).flatten() else {
+            return Ok(false);
+        };
+        let (offset, length) = (own.reach(), content.length()?);
+
+        let (start, end) = if has_copy_next(own, &mut content, copied) {
+            // Lines that are only in the reader's memory are written first.
+            if self.readers.get(&id).is_some_and(|it| offset + it.fetched() > length) {
+                return Ok(true);
+            }
+            (offset, length.min(offset + copied.reach()))
+        } else if may_be_ahead {
+            let Some(start) = find_start(&mut content, copied)? else { return Ok(false) };
+            (start, offset)
+        } else if offset > 0 && copied.print.has_head(&content.read(offset, offset + HEAD_BYTES)?) {
+            // The copy lacks the last lines that were read, and another copy follows it.
+            let scanner = LineScanner::new(offset, offset + copied.reach());
+            match find_overlap(&mut content, scanner, &copied.print.lines, None)? {
+                Some(overlap) if overlap.timed > 0 => (offset, overlap.end),
+                _ => return Ok(false),
+            }
+        } else {
+            return Ok(false);
+        };
+        let rest = length.saturating_sub(start + copied.reach());
+
+        if end > offset {
+            let print = Fingerprint::of(&mut content, end)?;
+            let Some(text) = self.texts.get_mut(&host) else { return Ok(false) };
+            let position = &mut text.position;
+            (position.cursor, position.print) = (Cursor::at(end), print);
+            (position.stat, position.unread) = (content.stat, length - end);
+            (text.progress, text.awaits_successor) = (Progress::Unread, false);
+            self.readers.remove(&host);
+            self.unsaved.insert(host);
+        }
+        self.hand_over(id, rest);
+        Ok(true)
+    }
+}
