@@ -1,8 +1,13 @@
 //! The lost lines and the unreadable files that the pipe's status names.
 
-use super::catalog::{Catalog, IgnoreReason, Now};
+use std::time::Duration;
+
+use super::catalog::{Catalog, IgnoreReason, Now, Text, TextId};
 use super::patterns::{Problem, Severity};
 use super::position::{FilePosition, Gap};
+
+/// How long a file must be gone before its rest counts as lost, in milliseconds.
+const LOSS_DELAY_MS: i64 = 3000;
 
 /// How many failures the pipe's status names.
 const FAILURES_MAX: usize = 3;
@@ -30,6 +35,47 @@ fn summary(mut failures: Vec<String>) -> Option<String> {
 }
 
 impl Catalog {
+    /// Whether the rest of the text `id` is gone, or may be.
+    fn has_lost_rest(&self, id: TextId, position: &FilePosition, now: Now) -> bool {
+        position.gone_ms.is_some_and(|it| position.is_reported || now.wall_ms - it >= LOSS_DELAY_MS)
+            && (position.unread > 0 || position.went_unseen && position.is_rotated)
+            && !self.readers.contains_key(&id)
+    }
+
+    /// The texts that have lost their rest, or that a gap follows.
+    pub(super) fn losses(&self, now: Now) -> impl Iterator<Item = (TextId, &Text)> {
+        // A rotation in progress leaves a gap for a moment.
+        let delay = Duration::from_millis(LOSS_DELAY_MS.unsigned_abs());
+        self.texts.iter().map(|(id, text)| (*id, text)).filter(move |(id, text)| {
+            let position = &text.position;
+            let has_gap = position.gap.is_some()
+                && (position.is_reported || now.monotonic >= text.moved_at + delay);
+            (has_gap || self.has_lost_rest(*id, position, now))
+                && self.patterns.matches(&position.path)
+        })
+    }
+
+    /// Marks the losses as reported, or forgets the reported ones if the user has accepted them.
+    pub(super) fn settle_losses(&mut self, is_accepted: bool, now: Now) {
+        let unsettled = self.losses(now).filter(|(_, it)| it.position.is_reported == is_accepted);
+        for id in unsettled.map(|(id, _)| id).collect::<Vec<_>>() {
+            let Some(Text { position, log, .. }) = self.texts.get_mut(&id) else { continue };
+            position.is_reported = !is_accepted;
+            self.unsaved.insert(id);
+            if is_accepted && position.gone_ms.is_some() {
+                (position.unread, position.went_unseen) = (0, false);
+            }
+            if is_accepted && position.gap.take().is_some() {
+                let log = log.clone();
+                for (_, id) in self.by_log.range((log.clone(), 0)..=(log, TextId::MAX)) {
+                    let text = self.texts.get_mut(id);
+                    let until = text.and_then(|it| it.position.current_until.take());
+                    self.unsaved.extend(until.map(|_| *id));
+                }
+            }
+        }
+    }
+
     fn all_problems(&self) -> impl Iterator<Item = &Problem> {
         let refused = self.ignored.values().filter_map(|file| match &file.reason {
             IgnoreReason::Refused(problem) => Some(problem),
