@@ -1,13 +1,14 @@
 //! The `file` source: writes each line of its files exactly once (`docs/design/file-source.md`).
 //!
-//! A position belongs to a text, and not to the name or the inode of the file that has it. Positions
-//! are committed in the same transaction as the lines.
+//! A position belongs to a generation of a log, and not to the name or the inode of a file. A
+//! generation is the content of one file, which a rename, a copy or a compression moves to another.
+//! Positions are committed in the same transaction as the lines.
 //!
 //! | step | modules |
 //! |---|---|
 //! | find files | `scan`, `patterns`, `relatives`, `directories`, `rotated_names` |
 //! | find rotations that the pipe has not seen | `middle_generations`, `rotation_scheme` |
-//! | give each its text | `candidate`, `identify`, `likeness`, `moved_lines`, `fingerprint` |
+//! | give each its generation | `candidate`, `identify`, `matching`, `moved_lines`, `fingerprint` |
 //! | keep positions | `catalog`, `position` |
 //! | read records | `reading`, `reader`, `content`, `decoder` |
 //! | commit and report | `tailer`, `problems` |
@@ -19,7 +20,7 @@ mod decoder;
 mod directories;
 mod fingerprint;
 mod identify;
-mod likeness;
+mod matching;
 mod middle_generations;
 mod moved_lines;
 mod patterns;

@@ -1,6 +1,6 @@
-//! A file that a scan has found, and whose text is not known yet.
+//! A file that a scan has found, and whose generation is not known yet.
 
-use super::catalog::{LogKey, TextId};
+use super::catalog::{GenerationId, LogKey};
 use super::patterns::Entry;
 use super::rotated_names::is_rotated_name;
 
@@ -16,8 +16,8 @@ pub(super) struct Candidate {
     pub(super) role: Role,
     /// Whether the file's path is like that of another rotated file of the log.
     pub(super) fits_scheme: bool,
-    /// The text that the file had while it was empty.
-    pub(super) blank: Option<TextId>,
+    /// The generation that the file had while it was empty.
+    pub(super) blank: Option<GenerationId>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -25,8 +25,8 @@ pub(super) enum Role {
     /// The file matches a pattern.
     Named,
     /// The file was rotated from a log while the pipe followed that log.
-    Generation,
-    /// The file is read only if it continues a known text.
+    Rotated,
+    /// The file is read only if it continues a known generation.
     Relative,
 }
 
@@ -36,6 +36,6 @@ impl Candidate {
     }
 
     pub(super) fn is_rotation(&self) -> bool {
-        self.role == Role::Generation || is_rotated_name(&self.name())
+        self.role == Role::Rotated || is_rotated_name(&self.name())
     }
 }

@@ -1,4 +1,4 @@
-//! The texts that a `file` source knows, each with its position and the file that has it now.
+//! The generations that a `file` source knows, each with its position and the file that has it now.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::path::PathBuf;
@@ -33,8 +33,8 @@ const GONE_MAX: usize = 200_000;
 /// How long the surroundings of a log are searched after one of its files has gone.
 const SEARCH_PERIOD: Duration = Duration::from_secs(10);
 
-/// The number of a text. A log's older generations have the smaller ones.
-pub(super) type TextId = u64;
+/// The number of a generation. A log's older ones have the smaller numbers.
+pub(super) type GenerationId = u64;
 
 /// The path of a log with its components reversed, so that logs of one name sort together.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -78,33 +78,34 @@ pub(super) enum Growth {
     Scanned,
 }
 
-/// A text: the content of a file, under whatever name, inode or compression it has.
-pub(super) struct Text {
+/// The content of one file, from its creation to its deletion or truncation. A rename, a copy or a
+/// compression moves it to another file. A file that is never rotated is a log with one generation.
+pub(super) struct Generation {
     pub(super) position: FilePosition,
     pub(super) log: LogKey,
-    /// The path at which the last scan has found the text.
+    /// The path at which the last scan has found the generation.
     pub(super) location: Option<PathBuf>,
     /// Whether `location` matches `source.paths`.
     pub(super) is_named: bool,
     /// Whether the file has the name of its log, which makes it the newest generation.
     pub(super) is_current: bool,
     pub(super) progress: Progress,
-    /// Whether the file may have other text now. It is not read until a scan has checked that.
+    /// Whether the file may have other content now. It is not read until a scan has checked that.
     pub(super) is_suspect: bool,
     pub(super) growth: Growth,
     /// Whether the file's next bytes are a copy of a later generation, and so are not read.
     pub(super) awaits_successor: bool,
     /// When the pipe last saw the file change.
     pub(super) changed_at: Monotonic,
-    /// When the file was found, first had text, or went out of sight.
+    /// When the file was found, first had content, or went out of sight.
     pub(super) moved_at: Monotonic,
     pub(super) problem: Option<Problem>,
     /// The key under which the position is stored.
     saved_key: Option<String>,
 }
 
-impl Text {
-    /// Whether the file was empty at the last scan, which must see its first text before it is read.
+impl Generation {
+    /// Whether the file was empty at the last scan, which must see its first bytes before it is read.
     pub(super) fn is_unidentified(&self) -> bool {
         self.position.is_blank() && self.location.is_some()
     }
@@ -123,8 +124,8 @@ pub(super) struct Ignored {
 }
 
 pub(super) enum IgnoreReason {
-    /// The file has the beginning of this text, and nothing else.
-    CopyOf(TextId),
+    /// The file has the beginning of this generation, and nothing else.
+    CopyOf(GenerationId),
     /// The file is only near a log, or is an archive that the pipe does not read.
     Unrelated,
     Refused(Problem),
@@ -145,13 +146,13 @@ pub(super) struct Skipped {
 pub(super) struct Catalog {
     pub(super) patterns: Patterns,
     pub(super) format: Arc<RecordFormat>,
-    pub(super) texts: BTreeMap<TextId, Text>,
-    pub(super) by_log: BTreeSet<(LogKey, TextId)>,
-    pub(super) readers: BTreeMap<TextId, Reader>,
-    /// The texts that wait for a reader.
-    pub(super) queue: BTreeSet<TextId>,
+    pub(super) generations: BTreeMap<GenerationId, Generation>,
+    pub(super) by_log: BTreeSet<(LogKey, GenerationId)>,
+    pub(super) readers: BTreeMap<GenerationId, Reader>,
+    /// The generations that wait for a reader.
+    pub(super) queue: BTreeSet<GenerationId>,
     /// Where the next pass over the queue and over the readers begins.
-    pub(super) turns: (TextId, TextId),
+    pub(super) turns: (GenerationId, GenerationId),
     pub(super) ignored: HashMap<Inode, Ignored>,
     /// The logs whose surroundings are searched, and until when.
     pub(super) searches: BTreeMap<LogKey, Monotonic>,
@@ -161,7 +162,7 @@ pub(super) struct Catalog {
     pub(super) hint: Option<String>,
     /// `Some` until the first scan is complete.
     pub(super) skipped: Option<Skipped>,
-    /// Whether a file has moved or changed its text since the last scan.
+    /// Whether a file has moved or changed its content since the last scan.
     pub(super) needs_scan: bool,
     /// How many scans in a row have met a rotation in progress.
     pub(super) retries: u32,
@@ -173,16 +174,17 @@ pub(super) struct Catalog {
     pub(super) since: i64,
     /// The number of files and directory entries of the last scan.
     pub(super) scanned: usize,
-    pub(super) next_id: TextId,
-    pub(super) unsaved: BTreeSet<TextId>,
-    /// The keys of removed texts, and the pipe's own keys.
+    pub(super) next_id: GenerationId,
+    pub(super) unsaved: BTreeSet<GenerationId>,
+    /// The keys of removed generations, and the pipe's own keys.
     changes: Vec<Position>,
 }
 
 impl Catalog {
     /// The catalog of the `stored` positions, which last changed at `stored_ms`.
     ///
-    /// `is_from_end` is for `source.from=end`, and `has_default_gzip` for a pipe without `source.gzip`.
+    /// `is_from_end` is for `source.from=end`, and `has_default_gzip` for a pipe without
+    /// `source.gzip`.
     pub(super) fn new(
         patterns: Patterns,
         format: Arc<RecordFormat>,
@@ -217,7 +219,7 @@ impl Catalog {
         let mut catalog = Self {
             patterns,
             format,
-            texts: BTreeMap::new(),
+            generations: BTreeMap::new(),
             by_log: BTreeSet::new(),
             readers: BTreeMap::new(),
             queue: BTreeSet::new(),
@@ -246,14 +248,14 @@ impl Catalog {
         catalog
     }
 
-    /// Adds a text that is not located yet.
+    /// Adds a generation that is not located yet.
     pub(super) fn insert(
         &mut self,
         mut position: FilePosition,
         key: Option<String>,
         now: Now,
-    ) -> TextId {
-        if position.number == 0 || self.texts.contains_key(&position.number) {
+    ) -> GenerationId {
+        if position.number == 0 || self.generations.contains_key(&position.number) {
             position.number = self.next_id;
             self.next_id += 1;
             self.unsaved.insert(position.number);
@@ -262,7 +264,7 @@ impl Catalog {
 
         let (id, log) = (position.number, LogKey::new(&position.log_path()));
         self.by_log.insert((log.clone(), id));
-        let text = Text {
+        let generation = Generation {
             progress: if position.unread > 0 { Progress::Unread } else { Progress::Read },
             position,
             log,
@@ -277,44 +279,48 @@ impl Catalog {
             problem: None,
             saved_key: key,
         };
-        self.texts.insert(id, text);
+        self.generations.insert(id, generation);
         id
     }
 
-    pub(super) fn remove(&mut self, id: TextId) {
-        let Some(text) = self.texts.remove(&id) else { return };
-        self.by_log.remove(&(text.log, id));
+    pub(super) fn remove(&mut self, id: GenerationId) {
+        let Some(generation) = self.generations.remove(&id) else { return };
+        self.by_log.remove(&(generation.log, id));
         self.readers.remove(&id);
-        self.changes.extend(text.saved_key.map(|key| (key, None)));
+        self.changes.extend(generation.saved_key.map(|key| (key, None)));
     }
 
     /// The generations of `log`, in the order in which they were found.
-    pub(super) fn generations<'a>(
+    pub(super) fn generations_of<'a>(
         &'a self,
         log: &LogKey,
-    ) -> impl DoubleEndedIterator<Item = (TextId, &'a Text)> + use<'a> {
-        let ids = self.by_log.range((log.clone(), 0)..=(log.clone(), TextId::MAX));
-        ids.filter_map(|(_, id)| Some((*id, self.texts.get(id)?)))
+    ) -> impl DoubleEndedIterator<Item = (GenerationId, &'a Generation)> + use<'a> {
+        let ids = self.by_log.range((log.clone(), 0)..=(log.clone(), GenerationId::MAX));
+        ids.filter_map(|(_, id)| Some((*id, self.generations.get(id)?)))
     }
 
-    /// Makes the text `id` a generation of `log`.
-    pub(super) fn assign(&mut self, id: TextId, log: &LogKey) {
-        let Some(text) = self.texts.get_mut(&id).filter(|it| it.log != *log) else { return };
-        self.by_log.remove(&(std::mem::replace(&mut text.log, log.clone()), id));
+    /// Moves the generation `id` to `log`.
+    pub(super) fn assign(&mut self, id: GenerationId, log: &LogKey) {
+        let Some(generation) = self.generations.get_mut(&id).filter(|it| it.log != *log) else {
+            return;
+        };
+        self.by_log.remove(&(std::mem::replace(&mut generation.log, log.clone()), id));
         self.by_log.insert((log.clone(), id));
     }
 
-    /// Notes that the file `entry` has the text `id`.
-    pub(super) fn bind(&mut self, id: TextId, entry: &Entry, is_named: bool, now: Now) {
-        let Some(text) = self.texts.get_mut(&id) else { return };
-        let position = &mut text.position;
+    /// Notes that the file `entry` has the generation `id`.
+    pub(super) fn bind(&mut self, id: GenerationId, entry: &Entry, is_named: bool, now: Now) {
+        let Some(generation) = self.generations.get_mut(&id) else { return };
+        let position = &mut generation.position;
         let is_same_file = position.stat.inode == entry.stat.inode;
-        if text.location.as_ref() != Some(&entry.path) || text.is_named != is_named || !is_same_file
+        if generation.location.as_ref() != Some(&entry.path)
+            || generation.is_named != is_named
+            || !is_same_file
         {
             let path = entry.path.to_string_lossy();
             let known = if is_named { position.path.as_str() } else { position.real_path() };
-            let log = text.log.path();
-            text.is_current = is_named && path == log;
+            let log = generation.log.path();
+            generation.is_current = is_named && path == log;
             if path != known
                 || !is_same_file
                 || position.gone_ms.is_some()
@@ -324,7 +330,7 @@ impl Catalog {
                 // A moved directory or a backup keeps the name, or adds to it.
                 let is_kept = name == former
                     || !is_named && name.starts_with(former) && !is_rotated_name(name);
-                position.is_rotated = !text.is_current && (position.is_rotated || !is_kept);
+                position.is_rotated = !generation.is_current && (position.is_rotated || !is_kept);
                 if is_named {
                     position.path = path.into_owned();
                 }
@@ -334,13 +340,13 @@ impl Catalog {
                 position.gone_ms = None;
                 (position.awaits_copy, position.went_unseen) = (false, false);
                 (position.is_continued, position.is_reported) = (false, false);
-                text.problem = None;
+                generation.problem = None;
                 if position.unread > 0 {
-                    text.progress = Progress::Unread;
+                    generation.progress = Progress::Unread;
                 }
                 self.unsaved.insert(id);
             }
-            (text.location, text.is_named) = (Some(entry.path.clone()), is_named);
+            (generation.location, generation.is_named) = (Some(entry.path.clone()), is_named);
         }
 
         if !position.stat.is_unchanged(&entry.stat) {
@@ -349,24 +355,24 @@ impl Catalog {
                 position.unread += entry.stat.size.saturating_sub(former);
             }
             position.stat = entry.stat;
-            (text.changed_at, text.problem) = (now.monotonic, None);
+            (generation.changed_at, generation.problem) = (now.monotonic, None);
             let is_finished = position.finished == Some(entry.stat.size);
-            text.progress = if is_finished { Progress::Read } else { Progress::Unread };
+            generation.progress = if is_finished { Progress::Read } else { Progress::Unread };
             self.unsaved.insert(id);
         }
         let is_open =
             |it: &Reader| it.content.as_ref().is_some_and(|it| it.stat.inode == entry.stat.inode);
         if self.readers.get(&id).is_some_and(|reader| !is_open(reader)) {
             self.readers.remove(&id);
-            text.progress = Progress::Unread;
+            generation.progress = Progress::Unread;
         }
     }
 
-    /// Notes that no file in sight has the text `id`. An open file is still read for a while.
-    pub(super) fn lose(&mut self, id: TextId, is_replaced: bool, is_unseen: bool, now: Now) {
+    /// Notes that no file in sight has the generation `id`. An open file is still read for a while.
+    pub(super) fn lose(&mut self, id: GenerationId, is_replaced: bool, is_unseen: bool, now: Now) {
         self.note_rotation(id, now);
-        let Some(text) = self.texts.get_mut(&id) else { return };
-        let position = &mut text.position;
+        let Some(generation) = self.generations.get_mut(&id) else { return };
+        let position = &mut generation.position;
         let was_written = position.was_written();
         // A file that was empty at the last scan may have got lines, which its archive has too. A log
         // is fingerprinted so that the archive is known as its copy. Any other may be a copy itself.
@@ -386,10 +392,10 @@ impl Catalog {
             && !position.is_blank()
             && self.format.rows.is_none();
         // Removing a refused file is how the user goes on.
-        if text.problem.as_ref().is_some_and(|it| it.severity == Severity::Refusal) {
+        if generation.problem.as_ref().is_some_and(|it| it.severity == Severity::Refusal) {
             position.unread = 0;
         } else if reader.is_some() {
-            text.progress = Progress::Unread;
+            generation.progress = Progress::Unread;
         }
         position.awaits_copy |= is_replaced;
         position.gone_ms = Some(now.wall_ms);
@@ -397,23 +403,24 @@ impl Catalog {
             reader.detach();
         }
 
-        (text.location, text.problem) = (None, None);
-        (text.is_named, text.is_current, text.is_suspect) = (false, false, false);
-        text.moved_at = now.monotonic;
+        (generation.location, generation.problem) = (None, None);
+        (generation.is_named, generation.is_current, generation.is_suspect) = (false, false, false);
+        generation.moved_at = now.monotonic;
         self.unsaved.insert(id);
         self.search_for(id, now.monotonic);
     }
 
-    /// Makes the next scans look for a file with the text `id`.
-    pub(super) fn search_for(&mut self, id: TextId, now: Monotonic) {
-        if let Some(text) = self.texts.get(&id) {
-            self.searches.insert(text.log.clone(), now + SEARCH_PERIOD);
+    /// Makes the next scans look for a file with the generation `id`.
+    pub(super) fn search_for(&mut self, id: GenerationId, now: Monotonic) {
+        if let Some(generation) = self.generations.get(&id) {
+            self.searches.insert(generation.log.clone(), now + SEARCH_PERIOD);
         }
     }
 
-    /// Whether the text is in sight or open.
-    pub(super) fn is_readable(&self, id: TextId, text: &Text) -> bool {
-        text.location.is_some() || self.readers.get(&id).is_some_and(|it| it.content.is_some())
+    /// Whether the generation is in sight or open.
+    pub(super) fn is_readable(&self, id: GenerationId, generation: &Generation) -> bool {
+        generation.location.is_some()
+            || self.readers.get(&id).is_some_and(|it| it.content.is_some())
     }
 
     /// Forgets the positions that have been out of sight for longest.
@@ -424,7 +431,7 @@ impl Catalog {
         });
         let kept: HashSet<_> = copied.chain(self.losses(now).map(|(id, _)| id)).collect();
         let gone = self
-            .texts
+            .generations
             .iter()
             .filter_map(|(id, it)| Some((now.wall_ms - it.position.gone_ms?, *id)));
         let mut gone: Vec<_> =
@@ -441,15 +448,15 @@ impl Catalog {
 
     /// The positions that have changed since the last call.
     pub(super) fn take_changes(&mut self) -> Vec<Position> {
-        // The deletions come first, because another text may have taken a key.
+        // The deletions come first, because another generation may have taken a key.
         let mut changes = std::mem::take(&mut self.changes);
         let mut values = Vec::new();
         for id in std::mem::take(&mut self.unsaved) {
-            let Some(text) = self.texts.get_mut(&id) else { continue };
-            let key = text.position.key();
-            let former = text.saved_key.replace(key.clone()).filter(|former| *former != key);
+            let Some(generation) = self.generations.get_mut(&id) else { continue };
+            let key = generation.position.key();
+            let former = generation.saved_key.replace(key.clone()).filter(|former| *former != key);
             changes.extend(former.map(|former| (former, None)));
-            values.push((key, Some(to_value(&text.position))));
+            values.push((key, Some(to_value(&generation.position))));
         }
         changes.append(&mut values);
         changes

@@ -1,4 +1,4 @@
-//! Checksums by which text that was read is recognized in any file.
+//! Checksums by which content that was read is recognized in any file.
 
 use std::io;
 
@@ -19,7 +19,7 @@ const SAMPLES_MAX: usize = 17;
 /// How many of the last lines have their own checksums.
 const LINES_MAX: usize = 16;
 
-/// The checksums of the text before a position.
+/// The checksums of the content before a position.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Fingerprint {
@@ -52,11 +52,11 @@ struct Tail {
 
 /// How a file compares with a [`Fingerprint`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Likeness {
+pub(super) enum Comparison {
     Differs,
     /// The file ends before the position, and agrees with the checksums of this many bytes.
     Shorter(u64),
-    /// The file has all the text.
+    /// The file has all the content.
     Covers,
 }
 
@@ -90,7 +90,7 @@ pub(super) fn line_sums(bytes: &[u8], is_cut: bool, count: usize) -> Vec<u32> {
     sums
 }
 
-/// The checksum of all text before `end`.
+/// The checksum of all content before `end`.
 pub(super) fn whole_crc(content: &mut Content, end: u64) -> io::Result<Crc> {
     let mut crc = Crc::new();
     for from in (0..end).step_by(index(READ_BYTES)) {
@@ -117,7 +117,7 @@ impl Fingerprint {
         Self { tail: None, lines: Vec::new(), ..print }
     }
 
-    /// The fingerprint of the text of `content` before `end`.
+    /// The fingerprint of `content` before `end`.
     pub(super) fn of(content: &mut Content, end: u64) -> io::Result<Self> {
         let start = content.read(0, HEAD_BYTES)?;
         let mut print = Self::of_start(&start);
@@ -142,7 +142,7 @@ impl Fingerprint {
         has_samples && self.tail.map_or(0, |it| it.from.saturating_add(it.length)) == end
     }
 
-    /// Moves the position to `end`. `window` is text that starts at the byte `first`.
+    /// Moves the position to `end`. `window` is content that starts at the byte `first`.
     pub(super) fn advance(&mut self, window: &[u8], first: u64, end: u64) {
         if end <= first || end - first > window.len() as u64 {
             return;
@@ -187,13 +187,13 @@ impl Fingerprint {
         self.head == 0 || head.len() as u64 == self.head && head_sum(head) == self.sum
     }
 
-    /// Whether a file that begins with `start` may have this text, or its beginning.
+    /// Whether a file that begins with `start` may have this content, or its beginning.
     pub(super) fn may_match(&self, start: &[u8]) -> bool {
         (start.len() as u64) < self.head || self.has_head(start)
     }
 
-    /// Compares `content` with the samples of the text before `end`.
-    pub(super) fn compare(&self, content: &mut Content, end: u64) -> io::Result<Likeness> {
+    /// Compares `content` with the samples of the content before `end`.
+    pub(super) fn compare(&self, content: &mut Content, end: u64) -> io::Result<Comparison> {
         self.compare_from(content, 0, end)
     }
 
@@ -203,10 +203,10 @@ impl Fingerprint {
         content: &mut Content,
         offset: u64,
         end: u64,
-    ) -> io::Result<Likeness> {
+    ) -> io::Result<Comparison> {
         let start = content.read(offset, offset + HEAD_BYTES)?;
         if !self.may_match(&start) {
-            return Ok(Likeness::Differs);
+            return Ok(Comparison::Differs);
         }
 
         let mut verified = if self.has_head(&start) { self.head } else { 0 };
@@ -214,36 +214,36 @@ impl Fingerprint {
             let (from, sample_end) = sample_range(number);
             let bytes = content.read(offset + from, offset + sample_end)?;
             if (bytes.len() as u64) < sample_end - from {
-                return Ok(Likeness::Shorter(verified));
+                return Ok(Comparison::Shorter(verified));
             }
             if crc(&bytes) != *sum {
-                return Ok(Likeness::Differs);
+                return Ok(Comparison::Differs);
             }
             verified = verified.max(sample_end);
         }
 
         let tail_end = self.tail.map_or(0, |it| it.from.saturating_add(it.length));
         if content.length()?.saturating_sub(offset) < end.max(tail_end).max(self.head) {
-            return Ok(Likeness::Shorter(verified));
+            return Ok(Comparison::Shorter(verified));
         }
         match self.tail {
             Some(tail)
                 if crc(&content.read(offset + tail.from, offset.saturating_add(tail_end))?)
                     != tail.crc =>
             {
-                Ok(Likeness::Differs)
+                Ok(Comparison::Differs)
             }
-            _ => Ok(Likeness::Covers),
+            _ => Ok(Comparison::Covers),
         }
     }
 
     /// Like [`Self::compare`], but reads all of a table.
-    pub(super) fn compare_whole(&self, content: &mut Content, end: u64) -> io::Result<Likeness> {
+    pub(super) fn compare_whole(&self, content: &mut Content, end: u64) -> io::Result<Comparison> {
         match (self.compare(content, end)?, self.whole) {
-            (Likeness::Covers, Some(whole)) if whole_crc(content, end)?.sum() != whole => {
-                Ok(Likeness::Differs)
+            (Comparison::Covers, Some(whole)) if whole_crc(content, end)?.sum() != whole => {
+                Ok(Comparison::Differs)
             }
-            (likeness, _) => Ok(likeness),
+            (comparison, _) => Ok(comparison),
         }
     }
 }

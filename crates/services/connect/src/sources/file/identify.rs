@@ -1,4 +1,4 @@
-//! Gives each file that a scan has found its text: a known one, or a new one. All functions do
+//! Gives each file that a scan has found its generation: a known one, or a new one. All functions do
 //! blocking I/O.
 
 use std::collections::{BTreeSet, HashMap};
@@ -7,28 +7,28 @@ use std::io;
 use keld_config::other_format;
 
 use super::candidate::{Candidate, Role};
-use super::catalog::{Catalog, IgnoreReason, Ignored, LogKey, Now, Progress, TextId};
+use super::catalog::{Catalog, GenerationId, IgnoreReason, Ignored, LogKey, Now, Progress};
 use super::content::{Compression, Inode, START_BYTES, refusal, slice};
 use super::decoder::Cursor;
 use super::fingerprint::{Fingerprint, HEAD_BYTES, head_sum};
-use super::likeness::{Relation, Unknown};
+use super::matching::{Relation, Unknown};
 use super::patterns::{Entry, Problem, Severity};
 use super::position::FilePosition;
 use super::rotated_names::{NameAge, directory_of, log_name, name_of, uncompressed};
 
-/// With how many texts of one name, and with how many of one beginning, a file is compared.
+/// With how many generations of one name, and with how many of one beginning, a file is compared.
 const SAME_NAME_MAX: usize = 64;
 const SAME_HEAD_MAX: usize = 8;
 
 /// An archive above this size is not examined while it is being written.
 const SMALL_ARCHIVE_BYTES: u64 = 1 << 20;
 
-/// Indexes of the texts, which a scan builds only if it has a file to identify.
+/// Indexes of the generations, which a scan builds only if it has a file to identify.
 #[derive(Default)]
 pub(super) struct Suspects {
     is_built: bool,
-    by_head: BTreeSet<(u64, LogKey, TextId)>,
-    missing_by_inode: HashMap<Inode, TextId>,
+    by_head: BTreeSet<(u64, LogKey, GenerationId)>,
+    missing_by_inode: HashMap<Inode, GenerationId>,
 }
 
 enum Outcome {
@@ -69,13 +69,13 @@ impl Catalog {
         if group.len() > 1 {
             self.build(suspects);
             sort(&mut group);
-            // A renamed file takes its own text before a copy can.
+            // A renamed file takes its own generation before a copy can.
             group.sort_by_key(|it| !self.is_renamed(it, suspects));
         }
 
         let first_new = self.next_id;
         let is_complete = self.identify_each(&group, suspects, now);
-        if group.iter().any(|it| it.role == Role::Generation) {
+        if group.iter().any(|it| it.role == Role::Rotated) {
             self.drop_late_archives(log, first_new);
         }
         is_complete
@@ -85,10 +85,10 @@ impl Catalog {
         if std::mem::replace(&mut suspects.is_built, true) {
             return;
         }
-        for (id, text) in &self.texts {
-            suspects.by_head.insert((text.position.print.sum, text.log.clone(), *id));
-            if text.location.is_none() {
-                suspects.missing_by_inode.insert(text.position.stat.inode, *id);
+        for (id, generation) in &self.generations {
+            suspects.by_head.insert((generation.position.print.sum, generation.log.clone(), *id));
+            if generation.location.is_none() {
+                suspects.missing_by_inode.insert(generation.position.stat.inode, *id);
             }
         }
     }
@@ -127,8 +127,9 @@ impl Catalog {
 
     fn is_renamed(&self, candidate: &Candidate, suspects: &Suspects) -> bool {
         let stat = &candidate.entry.stat;
-        let text = suspects.missing_by_inode.get(&stat.inode).and_then(|id| self.texts.get(id));
-        text.is_some_and(|it| {
+        let generation =
+            suspects.missing_by_inode.get(&stat.inode).and_then(|id| self.generations.get(id));
+        generation.is_some_and(|it| {
             let position = &it.position;
             position.stat.is_same_file(stat) && !position.awaits_copy && !position.is_blank()
         })
@@ -136,21 +137,21 @@ impl Catalog {
 
     /// Drops the new archives that no pattern matches and that are older than a known generation.
     /// They are from before the pipe, and only their compression is recent.
-    fn drop_late_archives(&mut self, log: &LogKey, first_new: TextId) {
-        let in_sight = || self.generations(log).filter(|(_, it)| it.location.is_some());
+    fn drop_late_archives(&mut self, log: &LogKey, first_new: GenerationId) {
+        let in_sight = || self.generations_of(log).filter(|(_, it)| it.location.is_some());
         let known = in_sight().filter(|(id, it)| *id < first_new && it.position.is_rotated);
-        let ages = known.filter_map(|(_, text)| {
-            let age = NameAge::of(name_of(text.position.real_path()));
-            (!text.position.is_archive || matches!(age, NameAge::Serial(_))).then_some(age)
+        let ages = known.filter_map(|(_, generation)| {
+            let age = NameAge::of(name_of(generation.position.real_path()));
+            (!generation.position.is_archive || matches!(age, NameAge::Serial(_))).then_some(age)
         });
         let Some(oldest) = ages.min() else { return };
 
-        let late = in_sight().filter(|(id, text)| {
-            let age = NameAge::of(name_of(text.position.real_path()));
+        let late = in_sight().filter(|(id, generation)| {
+            let age = NameAge::of(name_of(generation.position.real_path()));
             let is_comparable = std::mem::discriminant(&age) == std::mem::discriminant(&oldest);
             *id >= first_new
-                && !text.is_named
-                && text.position.is_archive
+                && !generation.is_named
+                && generation.position.is_archive
                 && is_comparable
                 && age < oldest
         });
@@ -190,7 +191,7 @@ impl Catalog {
         let has_original = || original != *path && original.exists();
         let is_cut = file.start.is_empty() || file.content.is_incomplete();
         if is_compressed && is_unready && (file.is_being_written(now) || is_cut && has_original()) {
-            // An archive that is alone may have the rest of a missing text.
+            // An archive that is alone may have the rest of a missing generation.
             let is_alone = !has_original() && self.searches.contains_key(&candidate.log);
             return Ok(if is_alone { Outcome::Wait } else { Outcome::Retry });
         }
@@ -204,15 +205,15 @@ impl Catalog {
         // One error replaces a dead letter for each line. Some of those lines would also be valid
         // text by chance, and become events.
         if let Some(error) = other_format(&file.start, self.format.encoding) {
-            let text = format!("{error}: convert it, or leave it out of source.paths");
-            return Err(failed(refusal(text)));
+            let reason = format!("{error}: convert it, or leave it out of source.paths");
+            return Err(failed(refusal(reason)));
         }
 
         let mut best = None;
         for id in self.suspects_of(&file, suspects) {
             let relation = self.relation(&mut file, id, now).map_err(failed)?;
-            // Of equal texts, the one that went last, and of those the oldest.
-            let gone_ms = self.texts.get(&id).and_then(|it| it.position.gone_ms);
+            // Of equal generations, the one that went last, and of those the oldest.
+            let gone_ms = self.generations.get(&id).and_then(|it| it.position.gone_ms);
             best = best.max(relation.map(|it| (it, gone_ms, std::cmp::Reverse(id))));
         }
         if file.content.is_incomplete() && (file.is_being_written(now) || has_original()) {
@@ -221,17 +222,18 @@ impl Catalog {
 
         let best = best.map(|((_, relation), _, id)| (relation, id.0));
         let directory = |catalog: &Self| {
-            let text = catalog.texts.get(&best?.1)?;
-            Some(directory_of(text.position.real_path()).to_owned())
+            let generation = catalog.generations.get(&best?.1)?;
+            Some(directory_of(generation.position.real_path()).to_owned())
         };
         let former = directory(self);
         let moved = match best {
             Some((Relation::Undecided, _)) => return Ok(Outcome::Wait),
             Some((Relation::Copy | Relation::Stale, id)) => {
                 self.note_copy(id, &file);
-                // A truncation may replace the part of the log that is not read yet, and leave no trace.
+                // A truncation may replace the part of the log that is not read yet, and leave no
+                // trace.
                 let is_ahead = self
-                    .texts
+                    .generations
                     .get(&id)
                     .is_some_and(|it| it.is_current && stat.size > it.position.reach());
                 if is_ahead && !file.content.is_archive() && self.format.rows.is_none() {
@@ -248,8 +250,8 @@ impl Catalog {
             None if self.is_being_refilled(&file, now) => return Ok(Outcome::Wait),
             None => self.adopt(&mut file, now).map_err(failed)?,
         };
-        if let Some((id, text)) = moved.and_then(|id| self.texts.get_key_value(&id)) {
-            suspects.by_head.insert((text.position.print.sum, text.log.clone(), *id));
+        if let Some((id, generation)) = moved.and_then(|id| self.generations.get_key_value(&id)) {
+            suspects.by_head.insert((generation.position.print.sum, generation.log.clone(), *id));
         }
 
         // The new directory may have later generations, which the scan has not looked for.
@@ -260,17 +262,17 @@ impl Catalog {
         Ok(Outcome::Done)
     }
 
-    /// The texts that `file` may have. Their number is bounded, and those with the most similar
+    /// The generations that `file` may have. Their number is bounded, and those with the most similar
     /// paths are taken.
-    fn suspects_of(&self, file: &Unknown, suspects: &Suspects) -> BTreeSet<TextId> {
+    fn suspects_of(&self, file: &Unknown, suspects: &Suspects) -> BTreeSet<GenerationId> {
         let mut ids = BTreeSet::new();
         if file.start.is_empty() {
             return ids;
         }
 
         let log = &file.candidate.log;
-        let key = (log.clone(), TextId::MAX);
-        let is_namesake = |(other, _): &&(LogKey, TextId)| other.name() == log.name();
+        let key = (log.clone(), GenerationId::MAX);
+        let is_namesake = |(other, _): &&(LogKey, GenerationId)| other.name() == log.name();
         let before = self.by_log.range(..key.clone()).rev().take_while(is_namesake);
         let before = before
             .zip(0..SAME_NAME_MAX)
@@ -282,7 +284,7 @@ impl Catalog {
         let sums =
             [head_sum(slice(&file.start, 0, HEAD_BYTES)), Fingerprint::of_start(&file.start).sum];
         for sum in sums {
-            let key = (sum, log.clone(), TextId::MAX);
+            let key = (sum, log.clone(), GenerationId::MAX);
             let before = suspects.by_head.range(..key.clone()).rev().take(SAME_HEAD_MAX);
             let after = suspects.by_head.range(key..).take(SAME_HEAD_MAX);
             ids.extend(before.chain(after).filter(|it| it.0 == sum).map(|it| it.2));
@@ -291,33 +293,33 @@ impl Catalog {
         ids
     }
 
-    fn note_copy(&mut self, id: TextId, file: &Unknown) {
+    fn note_copy(&mut self, id: GenerationId, file: &Unknown) {
         // A log that was compressed and deleted is read through its descriptor for a while, because
         // its writer may not have reopened it.
-        if let Some(text) = self.texts.get_mut(&id)
-            && text.location.is_none()
+        if let Some(generation) = self.generations.get_mut(&id)
+            && generation.location.is_none()
             && file.content.is_archive()
         {
-            if !std::mem::replace(&mut text.position.is_rotated, true) {
-                text.position.at = Some(file.candidate.entry.path.display().to_string());
+            if !std::mem::replace(&mut generation.position.is_rotated, true) {
+                generation.position.at = Some(file.candidate.entry.path.display().to_string());
             }
             self.unsaved.insert(id);
         }
         self.ignore(file.candidate, IgnoreReason::CopyOf(id));
     }
 
-    /// Moves the text `id` to `file`.
+    /// Moves the generation `id` to `file`.
     fn continue_in(
         &mut self,
-        id: TextId,
+        id: GenerationId,
         file: &mut Unknown,
         is_shortened: bool,
         now: Now,
     ) -> io::Result<()> {
         let (candidate, stat) = (file.candidate, file.content.stat);
         let is_skipped = self.is_skipped_archive(file);
-        let Some(text) = self.texts.get_mut(&id) else { return Ok(()) };
-        let position = &mut text.position;
+        let Some(generation) = self.generations.get_mut(&id) else { return Ok(()) };
+        let position = &mut generation.position;
         let is_same_file = stat.is_same_file(&position.stat)
             && !position.awaits_copy
             && position.is_archive == file.content.is_archive();
@@ -364,9 +366,9 @@ impl Catalog {
             if is_log && !position.is_rotated && position.reach() > 0 {
                 position.since = position.since.max(now.wall_ms.saturating_mul(1_000_000));
             }
-            text.progress =
+            generation.progress =
                 if position.finished.is_some() { Progress::Read } else { Progress::Unread };
-            (text.changed_at, text.is_suspect) = (now.monotonic, false);
+            (generation.changed_at, generation.is_suspect) = (now.monotonic, false);
             // So that `bind` records the new place.
             position.gone_ms.get_or_insert(now.wall_ms);
             self.readers.remove(&id);
@@ -376,8 +378,9 @@ impl Catalog {
         if !is_followed {
             position.path.clone_from(&candidate.path);
         }
-        let is_elsewhere = directory_of(&candidate.log.path()) != directory_of(&text.log.path());
-        text.location = None;
+        let is_elsewhere =
+            directory_of(&candidate.log.path()) != directory_of(&generation.log.path());
+        generation.location = None;
         if !is_followed || is_elsewhere && log_name(&file.name) == file.name {
             self.assign(id, &candidate.log);
         }
@@ -404,8 +407,8 @@ impl Catalog {
         until_ms.is_some_and(|until| file.content.stat.modified / 1_000_000 <= until)
     }
 
-    /// Makes `file` a new text, if it is to be read.
-    fn adopt(&mut self, file: &mut Unknown, now: Now) -> io::Result<Option<TextId>> {
+    /// Makes `file` a new generation, if it is to be read.
+    fn adopt(&mut self, file: &mut Unknown, now: Now) -> io::Result<Option<GenerationId>> {
         let (candidate, stat, is_archive) =
             (file.candidate, file.content.stat, file.content.is_archive());
         let is_named = candidate.role == Role::Named;
@@ -414,9 +417,9 @@ impl Catalog {
             && is_named
             && !self.patterns.names_archive(&candidate.path);
         if is_unwanted || candidate.role == Role::Relative {
-            if is_unwanted && self.texts.is_empty() {
-                let text = format!("{} is not read: set source.gzip=all", candidate.path);
-                self.problems.push(Problem::warning(text));
+            if is_unwanted && self.generations.is_empty() {
+                let warning = format!("{} is not read: set source.gzip=all", candidate.path);
+                self.problems.push(Problem::warning(warning));
             }
             self.ignore(candidate, IgnoreReason::Unrelated);
             return Ok(None);
@@ -435,7 +438,7 @@ impl Catalog {
             stat,
             unread: if is_skipped { 0 } else { stat.size - end },
             since: self
-                .generations(&candidate.log)
+                .generations_of(&candidate.log)
                 .next_back()
                 .map_or(self.since, |(_, it)| it.position.since),
             finished: (is_skipped && is_archive).then_some(stat.size),
@@ -448,7 +451,7 @@ impl Catalog {
         if is_named && !(self.format.rows.is_some() && file.start.is_empty()) {
             self.supersede(candidate);
         }
-        if let Some(blank) = candidate.blank.and_then(|id| self.texts.get(&id)) {
+        if let Some(blank) = candidate.blank.and_then(|id| self.generations.get(&id)) {
             position.is_rotated = blank.position.is_rotated;
             position.current_until = blank.position.current_until;
         }
@@ -457,21 +460,23 @@ impl Catalog {
         let is_finished = position.finished.is_some();
         let id = self.insert(position, None, now);
         self.bind(id, &Entry { path: candidate.entry.path.clone(), stat }, is_named, now);
-        if let Some(text) = self.texts.get_mut(&id).filter(|_| !is_finished) {
-            text.progress = Progress::Unread;
+        if let Some(generation) = self.generations.get_mut(&id).filter(|_| !is_finished) {
+            generation.progress = Progress::Unread;
         }
         Ok(Some(id))
     }
 
-    /// Notes that a new text has taken the path of the log's earlier ones.
+    /// Notes that a new generation has taken the path of the log's earlier ones.
     fn supersede(&mut self, candidate: &Candidate) {
-        let recent = self.generations(&candidate.log).rev().take(SAME_NAME_MAX);
-        let earlier = recent.filter(|(_, text)| {
-            !text.is_named && !text.position.is_rotated && text.position.path == candidate.path
+        let recent = self.generations_of(&candidate.log).rev().take(SAME_NAME_MAX);
+        let earlier = recent.filter(|(_, generation)| {
+            !generation.is_named
+                && !generation.position.is_rotated
+                && generation.position.path == candidate.path
         });
         for id in earlier.map(|(id, _)| id).collect::<Vec<_>>() {
-            if let Some(text) = self.texts.get_mut(&id) {
-                text.position.is_rotated = true;
+            if let Some(generation) = self.generations.get_mut(&id) {
+                generation.position.is_rotated = true;
                 self.unsaved.insert(id);
             }
         }

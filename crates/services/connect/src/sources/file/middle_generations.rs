@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use super::candidate::{Candidate, Role};
-use super::catalog::{Catalog, IgnoreReason, LogKey, Now, Text, TextId};
+use super::catalog::{Catalog, Generation, GenerationId, IgnoreReason, LogKey, Now};
 use super::content::Stat;
 use super::directories::{Directories, link_target};
 use super::identify::Suspects;
@@ -68,16 +68,17 @@ impl Rotation {
 
 impl Catalog {
     /// Notes that the generation `id` may have left the name of its log since the last scan.
-    pub(super) fn note_rotation(&mut self, id: TextId, now: Now) {
-        let Some(text) = self.texts.get_mut(&id).filter(|it| it.position.was_written()) else {
+    pub(super) fn note_rotation(&mut self, id: GenerationId, now: Now) {
+        let Some(generation) = self.generations.get_mut(&id).filter(|it| it.position.was_written())
+        else {
             return;
         };
         let mut seen = self.looked_ms.saturating_mul(1_000_000);
         if self.looked_ms < self.watched_since_ms {
-            seen = seen.min(text.position.stat.modified);
+            seen = seen.min(generation.position.stat.modified);
         }
-        text.position.current_until.get_or_insert(seen);
-        self.searches.entry(text.log.clone()).or_insert(now.monotonic);
+        generation.position.current_until.get_or_insert(seen);
+        self.searches.entry(generation.log.clone()).or_insert(now.monotonic);
         self.unsaved.insert(id);
     }
 
@@ -91,14 +92,16 @@ impl Catalog {
         suspects: &mut Suspects,
         now: Now,
     ) -> bool {
-        let left = self.generations(log).filter(|(_, it)| it.position.current_until.is_some());
+        let left = self.generations_of(log).filter(|(_, it)| it.position.current_until.is_some());
         let mut ids: Vec<_> = left.map(|(id, _)| id).collect();
-        let Some((&first, text)) = ids.first().and_then(|id| self.texts.get_key_value(id)) else {
+        let Some((&first, generation)) =
+            ids.first().and_then(|id| self.generations.get_key_value(id))
+        else {
             return is_complete;
         };
-        let seen = text.position.current_until.unwrap_or(0).max(text.position.since);
+        let seen = generation.position.current_until.unwrap_or(0).max(generation.position.since);
 
-        let rotation = self.rotation(text, seen);
+        let rotation = self.rotation(generation, seen);
         let (mut is_complete, mut gap) = (is_complete, None);
         if let Some(rotation) = &rotation {
             let (candidates, uncertain) = self.judge(rotation, directories);
@@ -112,8 +115,9 @@ impl Catalog {
             return false;
         }
 
-        // The oldest rotated file keeps the gap, which is judged again for as long as that is in sight.
-        let oldest = self.generations(log).find(|(id, it)| {
+        // The oldest rotated file keeps the gap, which is judged again for as long as that is in
+        // sight.
+        let oldest = self.generations_of(log).find(|(id, it)| {
             it.is_rotated_file() && (*id == first || it.position.stat.modified >= seen)
         });
         let oldest = oldest.map(|(id, _)| id);
@@ -123,10 +127,12 @@ impl Catalog {
         }
         ids.extend(oldest);
 
-        let has_current = self.generations(log).any(|(_, it)| it.is_current);
+        let has_current = self.generations_of(log).any(|(_, it)| it.is_current);
         let is_searched = self.searches.contains_key(log);
         for id in ids {
-            let Some(Text { position, location, .. }) = self.texts.get_mut(&id) else { continue };
+            let Some(Generation { position, location, .. }) = self.generations.get_mut(&id) else {
+                continue;
+            };
             let before = (position.current_until.take(), position.gap.clone());
             if location.is_some() || position.gap.is_none() {
                 position.gap = gap.clone().filter(|_| id == oldest.unwrap_or(first));
@@ -143,10 +149,10 @@ impl Catalog {
     }
 
     /// `None` if the log is not followed any more, or none of its files has moved.
-    fn rotation(&self, text: &Text, seen: i64) -> Option<Rotation> {
-        let (log, path) = (text.log.clone(), text.log.path());
-        let has_moved = self.generations(&log).any(|(_, it)| it.position.real_path() != path);
-        if !has_moved || !self.patterns.matches(&text.position.path) {
+    fn rotation(&self, generation: &Generation, seen: i64) -> Option<Rotation> {
+        let (log, path) = (generation.log.clone(), generation.log.path());
+        let has_moved = self.generations_of(&log).any(|(_, it)| it.position.real_path() != path);
+        if !has_moved || !self.patterns.matches(&generation.position.path) {
             return None;
         }
 
@@ -155,7 +161,8 @@ impl Catalog {
             .or_else(|| beside().map(|it| it.display().to_string()))
             .unwrap_or_else(|| path.clone());
         let current = Stat::at(Path::new(&path));
-        let path = if self.patterns.matches(&path) { path } else { text.position.path.clone() };
+        let path =
+            if self.patterns.matches(&path) { path } else { generation.position.path.clone() };
         Some(Rotation { log, path, real_path, seen, current })
     }
 
@@ -163,13 +170,14 @@ impl Catalog {
     /// those of its rotated files.
     fn lookalikes(&self, rotation: &Rotation, directories: &mut Directories) -> Vec<(Entry, Fit)> {
         let mut fits: BTreeMap<PathBuf, Fit> = BTreeMap::new();
-        for (_, text) in self.generations(&rotation.log).rev().take(EXAMPLES_MAX) {
-            let example = text.position.real_path();
+        for (_, generation) in self.generations_of(&rotation.log).rev().take(EXAMPLES_MAX) {
+            let example = generation.position.real_path();
             let scheme = RotationScheme::new(&rotation.real_path, example);
             // The former target of a symbolic link may lie among the logs of other programs.
-            let is_example = !text.is_current
+            let is_example = !generation.is_current
                 && example != rotation.real_path
-                && (scheme.has_log_name() || text.location.is_some() && rotation.current.is_some());
+                && (scheme.has_log_name()
+                    || generation.location.is_some() && rotation.current.is_some());
             if is_example {
                 for (path, fit) in scheme.files(directories) {
                     fits.entry(path).and_modify(|it| *it = fit.max(*it)).or_insert(fit);
@@ -178,14 +186,15 @@ impl Catalog {
         }
 
         let is_unknown = |Entry { path, stat }: &Entry| {
-            let has_it = |it: &Text| it.location.is_some() && it.position.stat.inode == stat.inode;
+            let has_it =
+                |it: &Generation| it.location.is_some() && it.position.stat.inode == stat.inode;
             let ignored = self.ignored.get(&stat.inode);
             stat.modified >= rotation.seen
                 && rotation.current.is_none_or(|it| it.inode != stat.inode)
                 && ignored.is_none_or(|it| matches!(it.reason, IgnoreReason::Unrelated))
-                && !self.generations(&rotation.log).any(|(_, it)| has_it(it))
+                && !self.generations_of(&rotation.log).any(|(_, it)| has_it(it))
                 && !self.patterns.matches(&path.to_string_lossy())
-                && !self.texts.values().any(has_it)
+                && !self.generations.values().any(has_it)
                 && self.patterns.may_search(path)
         };
         let entry =
@@ -193,7 +202,8 @@ impl Catalog {
         fits.into_iter().filter_map(entry).filter(|(entry, _)| is_unknown(entry)).collect()
     }
 
-    /// The files that are generations of the log, from the oldest, and the paths of those that may be.
+    /// The files that are generations of the log, from the oldest, and the paths of those that may
+    /// be.
     fn judge(
         &self,
         rotation: &Rotation,
@@ -205,7 +215,7 @@ impl Catalog {
         });
 
         // Two generations are not written at the same time.
-        let known = self.generations(&rotation.log).map(|(_, it)| it);
+        let known = self.generations_of(&rotation.log).map(|(_, it)| it);
         let known = known.filter(|it| it.is_rotated_file() && !it.position.is_archive);
         let new = files.iter().filter(|(entry, fit)| {
             *fit > Fit::Similar
@@ -233,7 +243,7 @@ impl Catalog {
                     entry,
                     log: rotation.log.clone(),
                     path: rotation.path.clone(),
-                    role: Role::Generation,
+                    role: Role::Rotated,
                     fits_scheme: true,
                     blank: None,
                 });
@@ -250,16 +260,16 @@ impl Catalog {
     fn deleted_generation(
         &self,
         rotation: &Rotation,
-        oldest: TextId,
+        oldest: GenerationId,
         directories: &mut Directories,
     ) -> Option<Gap> {
-        let example = self.texts.get(&oldest)?.position.real_path();
+        let example = self.generations.get(&oldest)?.position.real_path();
         let scheme = RotationScheme::new(&rotation.real_path, example);
         let own =
             scheme.index(example).filter(|_| !is_rotated_name(name_of(&rotation.real_path)))?;
         let present = scheme.indexes(directories);
-        let index = |it: &Text| scheme.index(it.position.real_path());
-        let generations = || self.generations(&rotation.log);
+        let index = |it: &Generation| scheme.index(it.position.real_path());
+        let generations = || self.generations_of(&rotation.log);
         let later = || generations().filter(|(id, _)| *id > oldest).map(|(_, it)| it);
 
         // Most programs shift their files, so that the newest is 1. Others count upwards.

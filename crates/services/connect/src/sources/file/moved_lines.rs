@@ -8,11 +8,11 @@ use std::sync::LazyLock;
 use regex::bytes::Regex;
 
 use super::candidate::Role;
-use super::catalog::{Catalog, LogKey, Now, Progress, Text, TextId};
+use super::catalog::{Catalog, Generation, GenerationId, LogKey, Now, Progress};
 use super::content::{Content, READ_BYTES, index, slice};
 use super::decoder::Cursor;
-use super::fingerprint::{Fingerprint, HEAD_BYTES, Likeness, SAMPLE_BYTES, line_sum, line_sums};
-use super::likeness::Unknown;
+use super::fingerprint::{Comparison, Fingerprint, HEAD_BYTES, SAMPLE_BYTES, line_sum, line_sums};
+use super::matching::Unknown;
 use super::position::FilePosition;
 
 /// How many of a log's last generations are compared.
@@ -170,11 +170,11 @@ fn has_copy_next(host: &FilePosition, content: &mut Content, copied: &FilePositi
     let is_copy = host.stat.created > copied.stat.created && copied.reach() > 0;
     let is_timed = TIME.is_match(slice(&start, 0, copied.print.head));
     match copied.print.compare_from(content, offset, copied.reach()) {
-        Ok(Likeness::Covers) => is_copy || is_timed,
-        Ok(Likeness::Shorter(verified)) => {
+        Ok(Comparison::Covers) => is_copy || is_timed,
+        Ok(Comparison::Shorter(verified)) => {
             is_copy && verified > 0 || is_timed && verified >= HEAD_BYTES
         }
-        Ok(Likeness::Differs) | Err(_) => false,
+        Ok(Comparison::Differs) | Err(_) => false,
     }
 }
 
@@ -188,7 +188,7 @@ fn find_start(content: &mut Content, copied: &FilePosition) -> io::Result<Option
         if start > 0
             && copied.print.has_first_sample(line)
             && TIME.is_match(slice(line, 0, copied.print.head))
-            && copied.print.compare_from(content, start, 0)? == Likeness::Covers
+            && copied.print.compare_from(content, start, 0)? == Comparison::Covers
         {
             return Ok(Some(start));
         }
@@ -198,14 +198,14 @@ fn find_start(content: &mut Content, copied: &FilePosition) -> io::Result<Option
 
 impl Catalog {
     /// The generation that has last left the name of `log`, if that was recent.
-    fn predecessor(&self, log: &LogKey) -> Option<(TextId, &Text)> {
-        let mut recent = self.generations(log).rev().take(RECENT_MAX);
+    fn predecessor(&self, log: &LogKey) -> Option<(GenerationId, &Generation)> {
+        let mut recent = self.generations_of(log).rev().take(RECENT_MAX);
         recent.find(|(_, it)| it.position.current_until.is_some() && !it.position.is_blank())
     }
 
     /// Whether `file` was just truncated, and grows so fast that its last lines may be coming back.
     pub(super) fn is_being_refilled(&self, file: &Unknown, now: Now) -> bool {
-        let is_just_truncated = |(_, Text { position, .. }): (TextId, &Text)| {
+        let is_just_truncated = |(_, Generation { position, .. }): (GenerationId, &Generation)| {
             position.awaits_copy && position.gone_ms.is_some_and(|it| now.wall_ms - it < REFILL_MS)
         };
         file.content.stat.size >= READ_BYTES
@@ -218,16 +218,16 @@ impl Catalog {
         if self.format.rows.is_some() || file.content.is_archive() || file.start.is_empty() {
             return Ok(0);
         }
-        let Some((id, text)) = self.predecessor(&file.candidate.log) else { return Ok(0) };
-        let (position, size) = (&text.position, file.content.stat.size);
+        let Some((id, generation)) = self.predecessor(&file.candidate.log) else { return Ok(0) };
+        let (position, size) = (&generation.position, file.content.stat.size);
         let is_log = file.candidate.role == Role::Named && !file.candidate.is_rotation();
 
-        if self.is_readable(id, text) {
+        if self.is_readable(id, generation) {
             // The former file is read to its end, so the new one is compared with that.
-            let former = self.open_text(id, None).filter(|it| is_log && !it.is_archive());
+            let former = self.open_generation(id, None).filter(|it| is_log && !it.is_archive());
             let Some(mut former) = former else { return Ok(0) };
             let length = former.stat.size;
-            let is_rotated = text.location.is_some() || position.is_rotated;
+            let is_rotated = generation.location.is_some() || position.is_rotated;
             let compared = if is_rotated { size + SAMPLE_BYTES } else { length };
             let from = length.saturating_sub(compared.min(END_BYTES_MAX));
             let sums = line_sums(&former.read(from, length)?, from > 0, usize::MAX);
@@ -250,16 +250,18 @@ impl Catalog {
         };
         if overlap.is_complete {
             self.hand_over(id, size - overlap.end);
-        } else if let Some(text) = self.texts.get_mut(&id) {
-            text.position.went_unseen = false;
+        } else if let Some(generation) = self.generations.get_mut(&id) {
+            generation.position.went_unseen = false;
             self.unsaved.insert(id);
         }
         Ok(overlap.end)
     }
 
     /// Notes that another generation has the next `bytes` after the position of the missing `id`.
-    fn hand_over(&mut self, id: TextId, bytes: u64) {
-        let Some(Text { position, progress, .. }) = self.texts.get_mut(&id) else { return };
+    fn hand_over(&mut self, id: GenerationId, bytes: u64) {
+        let Some(Generation { position, progress, .. }) = self.generations.get_mut(&id) else {
+            return;
+        };
         let pending = position.reach() - position.cursor.end();
         position.unread = position.unread.saturating_sub(bytes + pending);
         (position.is_continued, position.went_unseen) = (true, false);
@@ -270,22 +272,26 @@ impl Catalog {
 
     /// Whether the next bytes of the open, rotated file `id` are a copy of a later generation. The
     /// file then waits until that generation is missing.
-    pub(super) fn awaits_successor(&mut self, id: TextId) -> bool {
-        let (Some(text), Some(reader)) = (self.texts.get(&id), self.readers.get_mut(&id)) else {
+    pub(super) fn awaits_successor(&mut self, id: GenerationId) -> bool {
+        let (Some(generation), Some(reader)) =
+            (self.generations.get(&id), self.readers.get_mut(&id))
+        else {
             return false;
         };
-        let may_have_copy = text.is_rotated_file()
+        let may_have_copy = generation.is_rotated_file()
             && self.format.rows.is_none()
             && reader.has_more()
-            && reader.fetched() == text.position.reach();
+            && reader.fetched() == generation.position.reach();
         let Some(content) = reader.content.as_mut().filter(|it| may_have_copy && !it.is_archive())
         else {
             return false;
         };
 
-        let later = self.by_log.range((text.log.clone(), id + 1)..=(text.log.clone(), TextId::MAX));
-        let mut later = later.rev().take(RECENT_MAX).filter_map(|(_, id)| self.texts.get(id));
-        later.any(|it| has_copy_next(&text.position, content, &it.position))
+        let later = self
+            .by_log
+            .range((generation.log.clone(), id + 1)..=(generation.log.clone(), GenerationId::MAX));
+        let mut later = later.rev().take(RECENT_MAX).filter_map(|(_, id)| self.generations.get(id));
+        later.any(|it| has_copy_next(&generation.position, content, &it.position))
     }
 
     /// Lets the rotated files of `log` skip the lines that were read before they were appended.
@@ -293,13 +299,13 @@ impl Catalog {
         if self.format.rows.is_some() {
             return;
         }
-        let recent = self.generations(log).rev().take(RECENT_MAX).filter(|(id, it)| {
+        let recent = self.generations_of(log).rev().take(RECENT_MAX).filter(|(id, it)| {
             !self.is_readable(*id, it) && !it.position.is_continued && !it.position.is_blank()
         });
         let missing: Vec<_> = recent.map(|(id, _)| id).collect();
 
         for id in missing.into_iter().rev() {
-            let hosts = self.generations(log).rev();
+            let hosts = self.generations_of(log).rev();
             let hosts = hosts.filter(|(host, it)| *host < id && it.is_rotated_file());
             let hosts: Vec<_> = hosts.take(RECENT_MAX).map(|(host, _)| host).collect();
             // The reader of a file reports its errors.
@@ -312,8 +318,9 @@ impl Catalog {
     }
 
     /// Returns whether the file of `host` has a copy of the missing generation `id`.
-    fn skip_appended_copy(&mut self, host: TextId, id: TextId) -> io::Result<bool> {
-        let (Some(own), Some(copied)) = (self.texts.get(&host), self.texts.get(&id)) else {
+    fn skip_appended_copy(&mut self, host: GenerationId, id: GenerationId) -> io::Result<bool> {
+        let (Some(own), Some(copied)) = (self.generations.get(&host), self.generations.get(&id))
+        else {
             return Ok(false);
         };
         let (own, copied) = (&own.position, &copied.position);
@@ -321,7 +328,8 @@ impl Catalog {
         let may_be_ahead =
             copied.reach() == 0 && !own.is_archive && own.stat.modified >= copied.stat.modified;
         let is_possible = own.unread > 0 || may_be_ahead && copied.unread > 0;
-        let Some(mut content) = is_possible.then(|| self.open_text(host, None)).flatten() else {
+        let Some(mut content) = is_possible.then(|| self.open_generation(host, None)).flatten()
+        else {
             return Ok(false);
         };
         let (offset, length) = (own.reach(), content.length()?);
@@ -349,11 +357,11 @@ impl Catalog {
 
         if end > offset {
             let print = Fingerprint::of(&mut content, end)?;
-            let Some(text) = self.texts.get_mut(&host) else { return Ok(false) };
-            let position = &mut text.position;
+            let Some(generation) = self.generations.get_mut(&host) else { return Ok(false) };
+            let position = &mut generation.position;
             (position.cursor, position.print) = (Cursor::at(end), print);
             (position.stat, position.unread) = (content.stat, length - end);
-            (text.progress, text.awaits_successor) = (Progress::Unread, false);
+            (generation.progress, generation.awaits_successor) = (Progress::Unread, false);
             self.readers.remove(&host);
             self.unsaved.insert(host);
         }

@@ -14,7 +14,7 @@ use super::rotated_names::{is_rotated_name, log_path, name_of};
 /// The key under which releases up to 0.5 stored the last positions of rotated files.
 pub(super) const ROTATED: &str = "rotated";
 
-/// How far one text has been read, wherever that text is now.
+/// How far one generation has been read, wherever that generation is now.
 ///
 /// Release 0.5 reads `path`, `cursor`, `print`, `finished` and `awaits_copy` after a rollback.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -48,7 +48,7 @@ pub(super) struct FilePosition {
     /// Whether the file has left the name under which it was written.
     #[serde(skip_serializing_if = "Not::not")]
     pub(super) is_rotated: bool,
-    /// Since when no file with the text is in sight, in milliseconds.
+    /// Since when no file with the generation is in sight, in milliseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) gone_ms: Option<i64>,
     /// Whether the file was truncated or compressed, so that its copy may lack the last lines.
@@ -84,12 +84,12 @@ pub(super) enum Gap {
 }
 
 impl FilePosition {
-    /// The byte position before which the fingerprint has the text.
+    /// The byte position before which the fingerprint has the content.
     pub(super) fn reach(&self) -> u64 {
         self.cursor.reach()
     }
 
-    /// The length that the text is known to have had.
+    /// The length that the generation is known to have had.
     pub(super) fn length(&self) -> u64 {
         self.cursor.end().saturating_add(self.unread)
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::catalog::{Catalog, IgnoreReason, Now, Text, TextId};
+use super::catalog::{Catalog, Generation, GenerationId, IgnoreReason, Now};
 use super::patterns::{Problem, Severity};
 use super::position::{FilePosition, Gap};
 
@@ -35,31 +35,35 @@ fn summary(mut failures: Vec<String>) -> Option<String> {
 }
 
 impl Catalog {
-    /// Whether the rest of the text `id` is gone, or may be.
-    fn has_lost_rest(&self, id: TextId, position: &FilePosition, now: Now) -> bool {
+    /// Whether the rest of the generation `id` is gone, or may be.
+    fn has_lost_rest(&self, id: GenerationId, position: &FilePosition, now: Now) -> bool {
         position.gone_ms.is_some_and(|it| position.is_reported || now.wall_ms - it >= LOSS_DELAY_MS)
             && (position.unread > 0 || position.went_unseen && position.is_rotated)
             && !self.readers.contains_key(&id)
     }
 
-    /// The texts that have lost their rest, or that a gap follows.
-    pub(super) fn losses(&self, now: Now) -> impl Iterator<Item = (TextId, &Text)> {
+    /// The generations that have lost their rest, or that a gap follows.
+    pub(super) fn losses(&self, now: Now) -> impl Iterator<Item = (GenerationId, &Generation)> {
         // A rotation in progress leaves a gap for a moment.
         let delay = Duration::from_millis(LOSS_DELAY_MS.unsigned_abs());
-        self.texts.iter().map(|(id, text)| (*id, text)).filter(move |(id, text)| {
-            let position = &text.position;
-            let has_gap = position.gap.is_some()
-                && (position.is_reported || now.monotonic >= text.moved_at + delay);
-            (has_gap || self.has_lost_rest(*id, position, now))
-                && self.patterns.matches(&position.path)
-        })
+        self.generations.iter().map(|(id, generation)| (*id, generation)).filter(
+            move |(id, generation)| {
+                let position = &generation.position;
+                let has_gap = position.gap.is_some()
+                    && (position.is_reported || now.monotonic >= generation.moved_at + delay);
+                (has_gap || self.has_lost_rest(*id, position, now))
+                    && self.patterns.matches(&position.path)
+            },
+        )
     }
 
     /// Marks the losses as reported, or forgets the reported ones if the user has accepted them.
     pub(super) fn settle_losses(&mut self, is_accepted: bool, now: Now) {
         let unsettled = self.losses(now).filter(|(_, it)| it.position.is_reported == is_accepted);
         for id in unsettled.map(|(id, _)| id).collect::<Vec<_>>() {
-            let Some(Text { position, log, .. }) = self.texts.get_mut(&id) else { continue };
+            let Some(Generation { position, log, .. }) = self.generations.get_mut(&id) else {
+                continue;
+            };
             position.is_reported = !is_accepted;
             self.unsaved.insert(id);
             if is_accepted && position.gone_ms.is_some() {
@@ -67,9 +71,9 @@ impl Catalog {
             }
             if is_accepted && position.gap.take().is_some() {
                 let log = log.clone();
-                for (_, id) in self.by_log.range((log.clone(), 0)..=(log, TextId::MAX)) {
-                    let text = self.texts.get_mut(id);
-                    let until = text.and_then(|it| it.position.current_until.take());
+                for (_, id) in self.by_log.range((log.clone(), 0)..=(log, GenerationId::MAX)) {
+                    let generation = self.generations.get_mut(id);
+                    let until = generation.and_then(|it| it.position.current_until.take());
                     self.unsaved.extend(until.map(|_| *id));
                 }
             }
@@ -81,7 +85,8 @@ impl Catalog {
             IgnoreReason::Refused(problem) => Some(problem),
             _ => None,
         });
-        let unreadable = self.texts.values().filter_map(|text| text.problem.as_ref());
+        let unreadable =
+            self.generations.values().filter_map(|generation| generation.problem.as_ref());
         unreadable.chain(refused).chain(&self.problems)
     }
 
@@ -93,15 +98,15 @@ impl Catalog {
     /// Why the output of `pipe` lacks lines, if it does.
     pub(super) fn failure(&self, pipe: &str, now: Now) -> Option<String> {
         let (mut losses, mut doubts) = (Vec::new(), Vec::new());
-        for (id, text) in self.losses(now) {
-            let position = &text.position;
+        for (id, generation) in self.losses(now) {
+            let position = &generation.position;
             losses.extend(self.has_lost_rest(id, position, now).then(|| describe_loss(position)));
             match &position.gap {
                 Some(Gap::Deleted(path)) => {
                     losses.push(format!("the lines of {path} are lost, because the file is gone"));
                 }
                 Some(Gap::Uncertain(paths)) => {
-                    let (paths, log) = (paths.join(", "), text.log.path());
+                    let (paths, log) = (paths.join(", "), generation.log.path());
                     doubts.push(format!("{paths} may have been rotated from {log}"));
                 }
                 None => {}

@@ -1,4 +1,4 @@
-//! Reads one open file, and notices when text that was read has been replaced.
+//! Reads one open file, and notices when content that was read has been replaced.
 
 use std::io;
 use std::sync::Arc;
@@ -9,28 +9,28 @@ use keld_env::Monotonic;
 
 use super::content::{Content, READ_BYTES, START_BYTES, Stat, index, slice};
 use super::decoder::{Decoder, Supply};
-use super::fingerprint::{Fingerprint, HEAD_BYTES, Likeness, SAMPLE_BYTES, whole_crc};
+use super::fingerprint::{Comparison, Fingerprint, HEAD_BYTES, SAMPLE_BYTES, whole_crc};
 use super::position::FilePosition;
 use super::record_format::RecordFormat;
 
-/// The most text that is kept for checksums. Only a hole in a sparse file needs more.
+/// The most content that is kept for checksums. Only a hole in a sparse file needs more.
 const WINDOW_BYTES_MAX: usize = 8 << 20;
 
 /// A changing table is compared with its checksum at no more than this many bytes per millisecond.
 const CHECKED_BYTES_PER_MS: u64 = 10_000;
 
 pub(super) struct Reader {
-    /// `None` once the file has other text. The decoder may still hold some of the former.
+    /// `None` once the file has other content. The decoder may still hold some of the former.
     pub(super) content: Option<Content>,
     pub(super) decoder: Decoder,
     pub(super) opened_at: Monotonic,
-    /// The text that was read last, from a sample's length before the position on.
+    /// The content that was read last, from a sample's length before the position on.
     window: Vec<u8>,
     /// The byte position at which `window` starts.
     first: u64,
-    /// The file's metadata when it last had the text.
+    /// The file's metadata when it last had the content.
     stat: Stat,
-    /// The length of the text at the last poll.
+    /// The length of the content at the last poll.
     length: u64,
     /// Whether all `length` bytes have been read.
     is_at_end: bool,
@@ -38,9 +38,9 @@ pub(super) struct Reader {
     pub(super) is_behind: bool,
     /// Whether the decoder takes no more bytes, or has not seen a whole byte-order mark.
     pub(super) is_spent: bool,
-    /// The zeros before this byte position are known to be followed by text.
+    /// The zeros before this byte position are known to be followed by content.
     hole_end: u64,
-    /// The checksum of a table's text before the position.
+    /// The checksum of a table's content before the position.
     whole: Option<Crc>,
     /// When all of a table was last compared with `whole`, and whether it has changed since.
     checked: (Monotonic, bool),
@@ -51,12 +51,12 @@ pub(super) struct Reader {
 pub(super) enum Change {
     None,
     Modified,
-    /// The file may no longer have the text that was read.
+    /// The file may no longer have the content that was read.
     Replaced,
 }
 
 impl Reader {
-    /// A reader that resumes at `position`. Returns `None` if `content` has other text.
+    /// A reader that resumes at `position`. Returns `None` if `content` does not match it.
     pub(super) fn open(
         mut content: Content,
         position: &mut FilePosition,
@@ -66,7 +66,7 @@ impl Reader {
         let reach = position.reach();
         content.allow(position.length());
         let length = content.length()?;
-        if position.print.compare(&mut content, reach)? != Likeness::Covers {
+        if position.print.compare(&mut content, reach)? != Comparison::Covers {
             return Ok(None);
         }
 
@@ -103,7 +103,7 @@ impl Reader {
         }))
     }
 
-    /// The byte position after the text that has been read.
+    /// The byte position after the content that has been read.
     pub(super) fn fetched(&self) -> u64 {
         self.first + self.window.len() as u64
     }
@@ -112,7 +112,7 @@ impl Reader {
         !self.is_at_end
     }
 
-    /// Closes the file, which has other text now.
+    /// Closes the file, which has other content now.
     pub(super) fn detach(&mut self) {
         (self.content, self.is_at_end) = (None, true);
     }
@@ -205,7 +205,7 @@ impl Reader {
         Ok(Some(bytes.len()))
     }
 
-    /// Whether the decoder holds text that is not written yet.
+    /// Whether the decoder holds content that is not written yet.
     pub(super) fn has_pending(&self) -> bool {
         let cursor = self.decoder.cursor();
         let (end, read) = (cursor.end(), self.decoder.read_position());

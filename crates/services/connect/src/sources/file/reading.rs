@@ -1,4 +1,4 @@
-//! Shares a few open files among all texts, and writes each log's generations in their order.
+//! Shares a few open files among all logs, and writes each log's generations in their order.
 
 use std::io;
 use std::path::Path;
@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use keld_env::Monotonic;
 
-use super::catalog::{Catalog, Growth, Now, Progress, Text, TextId};
+use super::catalog::{Catalog, Generation, GenerationId, Growth, Now, Progress};
 use super::decoder::{Batch, Supply};
 use super::fingerprint::HEAD_BYTES;
 use super::identify::incomplete_archive;
@@ -43,10 +43,10 @@ const DELETION_GRACE: Duration = Duration::from_secs(30);
 /// its own predecessors.
 const PREDECESSORS_MAX: usize = 32;
 
-/// A longer text is not taken for a banner.
+/// A longer file is not taken for a banner.
 const BANNER_BYTES_MAX: u64 = 64 * 1024;
 
-impl Text {
+impl Generation {
     fn fail(&mut self, error: &io::Error) {
         self.problem = Some(Problem::of(Path::new(self.position.real_path()), error));
     }
@@ -67,15 +67,16 @@ impl Text {
 
 impl Catalog {
     /// Whether an earlier generation of the log has lines to write first.
-    fn is_blocked(&self, id: TextId, now: Monotonic) -> bool {
-        let Some(text) = self.texts.get(&id) else { return false };
-        let last = if text.is_current { TextId::MAX } else { id };
-        let earlier = self.by_log.range((text.log.clone(), 0)..(text.log.clone(), last));
+    fn is_blocked(&self, id: GenerationId, now: Monotonic) -> bool {
+        let Some(generation) = self.generations.get(&id) else { return false };
+        let last = if generation.is_current { GenerationId::MAX } else { id };
+        let earlier =
+            self.by_log.range((generation.log.clone(), 0)..(generation.log.clone(), last));
         earlier.rev().take(PREDECESSORS_MAX).any(|(_, other_id)| {
-            let Some(other) = self.texts.get(other_id) else { return false };
+            let Some(other) = self.generations.get(other_id) else { return false };
             let has_lines = match other.progress {
                 Progress::Unread => true,
-                Progress::Incomplete => now < text.moved_at + SUCCESSOR_TIMEOUT,
+                Progress::Incomplete => now < generation.moved_at + SUCCESSOR_TIMEOUT,
                 Progress::Read => false,
             };
             has_lines
@@ -103,23 +104,25 @@ impl Catalog {
         for id in self.readers_in_turn() {
             let awaits_successor = self.awaits_successor(id);
             let has_new_successor = self.needs_scan && self.has_unidentified_successor(id);
-            let (Some(text), Some(reader)) = (self.texts.get_mut(&id), self.readers.get_mut(&id))
+            let (Some(generation), Some(reader)) =
+                (self.generations.get_mut(&id), self.readers.get_mut(&id))
             else {
                 continue;
             };
-            text.awaits_successor = awaits_successor;
+            generation.awaits_successor = awaits_successor;
             if awaits_successor {
-                self.searches.entry(text.log.clone()).or_insert(now.monotonic);
+                self.searches.entry(generation.log.clone()).or_insert(now.monotonic);
                 continue;
             }
-            let awaits_scan =
-                text.is_suspect || text.is_unidentified() || text.growth == Growth::Unscanned;
+            let awaits_scan = generation.is_suspect
+                || generation.is_unidentified()
+                || generation.growth == Growth::Unscanned;
             if taken >= ROUND_BYTES || awaits_scan || has_new_successor {
                 continue;
             }
-            match reader.fetch(&text.position.print, text.changed_at) {
+            match reader.fetch(&generation.position.print, generation.changed_at) {
                 Ok(Some(bytes)) => taken += bytes,
-                Ok(None) => (text.is_suspect, self.needs_scan) = (true, true),
+                Ok(None) => (generation.is_suspect, self.needs_scan) = (true, true),
                 Err(error) => self.close_after(id, &error),
             }
         }
@@ -127,55 +130,59 @@ impl Catalog {
     }
 
     /// Whether the log's empty file has got lines, which may also have been appended to `id`.
-    fn has_unidentified_successor(&self, id: TextId) -> bool {
-        let last = self.texts.get(&id).and_then(|it| self.generations(&it.log).next_back());
+    fn has_unidentified_successor(&self, id: GenerationId) -> bool {
+        let last =
+            self.generations.get(&id).and_then(|it| self.generations_of(&it.log).next_back());
         last.is_some_and(|(_, it)| it.is_unidentified() && it.progress == Progress::Unread)
     }
 
-    fn readers_in_turn(&self) -> Vec<TextId> {
+    fn readers_in_turn(&self) -> Vec<GenerationId> {
         let (later, earlier) =
             (self.readers.range(self.turns.1..), self.readers.range(..self.turns.1));
         later.chain(earlier).map(|(id, _)| *id).collect()
     }
 
-    fn close_after(&mut self, id: TextId, error: &io::Error) {
+    fn close_after(&mut self, id: GenerationId, error: &io::Error) {
         self.readers.remove(&id);
-        if let Some(text) = self.texts.get_mut(&id) {
-            text.progress = Progress::Unread;
-            text.fail(error);
+        if let Some(generation) = self.generations.get_mut(&id) {
+            generation.progress = Progress::Unread;
+            generation.fail(error);
         }
     }
 
-    fn poll(&mut self, id: TextId, now: Monotonic) {
-        let (Some(text), Some(reader)) = (self.texts.get_mut(&id), self.readers.get_mut(&id))
+    fn poll(&mut self, id: GenerationId, now: Monotonic) {
+        let (Some(generation), Some(reader)) =
+            (self.generations.get_mut(&id), self.readers.get_mut(&id))
         else {
             return;
         };
-        if text.is_suspect {
+        if generation.is_suspect {
             return;
         }
-        let change = match reader.poll(&text.position, now) {
+        let change = match reader.poll(&generation.position, now) {
             Ok(Change::None) => return,
             Ok(change) => change,
             Err(error) => return self.close_after(id, &error),
         };
 
-        (text.changed_at, text.progress) = (now, Progress::Unread);
-        let may_be_banner =
-            self.format.rows.is_none() && (1..=BANNER_BYTES_MAX).contains(&text.position.reach());
-        if text.growth == Growth::None && may_be_banner {
-            text.growth = Growth::Unscanned;
-            self.searches.entry(text.log.clone()).or_insert(now);
+        (generation.changed_at, generation.progress) = (now, Progress::Unread);
+        let may_be_banner = self.format.rows.is_none()
+            && (1..=BANNER_BYTES_MAX).contains(&generation.position.reach());
+        if generation.growth == Growth::None && may_be_banner {
+            generation.growth = Growth::Unscanned;
+            self.searches.entry(generation.log.clone()).or_insert(now);
         }
         if change == Change::Replaced {
-            (text.is_suspect, self.needs_scan) = (true, true);
-        } else if text.is_unidentified() {
+            (generation.is_suspect, self.needs_scan) = (true, true);
+        } else if generation.is_unidentified() {
             self.needs_scan = true;
         } else if let Some(content) = reader.content.as_ref().filter(|_| reader.is_spent) {
             let reopened = content.reopen(self.patterns.ratio_max);
-            match reopened.and_then(|it| Reader::open(it, &mut text.position, &self.format, now)) {
+            match reopened
+                .and_then(|it| Reader::open(it, &mut generation.position, &self.format, now))
+            {
                 Ok(Some(reopened)) => *reader = reopened,
-                Ok(None) => (text.is_suspect, self.needs_scan) = (true, true),
+                Ok(None) => (generation.is_suspect, self.needs_scan) = (true, true),
                 Err(error) => self.close_after(id, &error),
             }
         }
@@ -188,13 +195,16 @@ impl Catalog {
         }
         let (mut idle, mut busy) = (Vec::new(), Vec::new());
         for (id, reader) in &self.readers {
-            let Some(text) = self.texts.get(id) else { continue };
-            let is_in_sight = text.location.is_some();
-            if text.progress == Progress::Read
-                || is_in_sight && text.progress == Progress::Incomplete
+            let Some(generation) = self.generations.get(id) else { continue };
+            let is_in_sight = generation.location.is_some();
+            if generation.progress == Progress::Read
+                || is_in_sight && generation.progress == Progress::Incomplete
             {
-                idle.push((std::cmp::Reverse(text.changed_at), *id));
-            } else if is_in_sight && !text.position.is_archive && now >= reader.opened_at + TURN {
+                idle.push((std::cmp::Reverse(generation.changed_at), *id));
+            } else if is_in_sight
+                && !generation.position.is_archive
+                && now >= reader.opened_at + TURN
+            {
                 busy.push(*id);
             }
         }
@@ -210,14 +220,15 @@ impl Catalog {
 
         let mut has_opened = false;
         for id in ids {
-            let text = self.texts.get(&id).filter(|it| it.location.is_some() && !it.is_suspect);
-            let Some(text) =
-                text.filter(|_| self.queue.contains(&id) && !self.readers.contains_key(&id))
+            let generation =
+                self.generations.get(&id).filter(|it| it.location.is_some() && !it.is_suspect);
+            let Some(generation) =
+                generation.filter(|_| self.queue.contains(&id) && !self.readers.contains_key(&id))
             else {
                 self.queue.remove(&id);
                 continue;
             };
-            let is_archive = text.position.is_archive;
+            let is_archive = generation.position.is_archive;
             if is_archive && (archives >= ARCHIVES_MAX || self.is_blocked(id, now)) {
                 continue;
             }
@@ -237,47 +248,47 @@ impl Catalog {
         has_opened
     }
 
-    fn open_reader(&mut self, id: TextId, now: Monotonic) -> bool {
-        let Some(text) = self.texts.get_mut(&id) else { return false };
-        let Some(path) = &text.location else { return false };
-        let mut content = match self.patterns.open(path, text.position.stat.inode) {
+    fn open_reader(&mut self, id: GenerationId, now: Monotonic) -> bool {
+        let Some(generation) = self.generations.get_mut(&id) else { return false };
+        let Some(path) = &generation.location else { return false };
+        let mut content = match self.patterns.open(path, generation.position.stat.inode) {
             Ok(Some(content)) => content,
             Ok(None) => {
                 self.needs_scan = true;
                 return false;
             }
             Err(problem) => {
-                text.problem = Some(problem);
+                generation.problem = Some(problem);
                 return false;
             }
         };
-        if text.is_unidentified() && content.stat.size > 0 {
+        if generation.is_unidentified() && content.stat.size > 0 {
             self.needs_scan = true;
             return false;
         }
 
         if self.hint.is_none() && self.format.rows.is_none() {
             let start = content.read(0, HEAD_BYTES).unwrap_or_default();
-            self.hint = format_hint(&text.position.path, &start);
+            self.hint = format_hint(&generation.position.path, &start);
         }
-        if !content.stat.is_unchanged(&text.position.stat) {
-            text.changed_at = now;
+        if !content.stat.is_unchanged(&generation.position.stat) {
+            generation.changed_at = now;
         }
-        match Reader::open(content, &mut text.position, &self.format, now) {
+        match Reader::open(content, &mut generation.position, &self.format, now) {
             Ok(Some(reader)) => {
-                (text.progress, text.problem) = (Progress::Unread, None);
+                (generation.progress, generation.problem) = (Progress::Unread, None);
                 self.readers.insert(id, reader);
                 return true;
             }
-            Ok(None) => (text.is_suspect, self.needs_scan) = (true, true),
-            Err(error) => text.fail(&error),
+            Ok(None) => (generation.is_suspect, self.needs_scan) = (true, true),
+            Err(error) => generation.fail(&error),
         }
         false
     }
 
-    fn close(&mut self, id: TextId, now: Monotonic) {
+    fn close(&mut self, id: GenerationId, now: Monotonic) {
         self.readers.remove(&id);
-        if self.texts.get(&id).is_some_and(|it| it.location.is_none()) {
+        if self.generations.get(&id).is_some_and(|it| it.location.is_none()) {
             self.search_for(id, now);
         }
     }
@@ -286,73 +297,84 @@ impl Catalog {
     pub(super) fn emit(&mut self, batch: &mut Batch) {
         let now = batch.now;
         for id in self.readers_in_turn() {
-            let Some(text) = self.texts.get(&id) else { continue };
+            let Some(generation) = self.generations.get(&id) else { continue };
             if batch.is_full() {
                 self.turns.1 = id;
                 return;
             }
-            if text.progress == Progress::Read {
-                let is_over = now >= text.changed_at.max(text.moved_at) + DELETION_GRACE;
-                if text.location.is_none() && (is_over || !self.is_readable(id, text)) {
+            if generation.progress == Progress::Read {
+                let is_over =
+                    now >= generation.changed_at.max(generation.moved_at) + DELETION_GRACE;
+                if generation.location.is_none() && (is_over || !self.is_readable(id, generation)) {
                     self.close(id, now);
                 }
             } else if !self.is_blocked(id, now) {
-                self.emit_text(id, batch);
+                self.emit_generation(id, batch);
             }
         }
     }
 
-    fn emit_text(&mut self, id: TextId, batch: &mut Batch) {
+    fn emit_generation(&mut self, id: GenerationId, batch: &mut Batch) {
         let Some(mut reader) = self.readers.remove(&id) else { return };
-        let Some(text) = self.texts.get(&id) else { return };
-        let supply = text.supply(&reader, batch.now);
+        let Some(generation) = self.generations.get(&id) else { return };
+        let supply = generation.supply(&reader, batch.now);
 
-        let later = self.by_log.range((text.log.clone(), id + 1)..=(text.log.clone(), TextId::MAX));
+        let later = self
+            .by_log
+            .range((generation.log.clone(), id + 1)..=(generation.log.clone(), GenerationId::MAX));
         let next_id = later.map(|(_, id)| *id).next().filter(|next| {
-            !text.is_current && self.texts.get(next).is_some_and(|it| it.position.reach() == 0)
+            !generation.is_current
+                && self.generations.get(next).is_some_and(|it| it.position.reach() == 0)
         });
         let next = next_id.and_then(|next| self.readers.get_mut(&next));
-        reader.decoder.emit(&text.position.path, supply, next.map(|it| &mut it.decoder), batch);
+        reader.decoder.emit(
+            &generation.position.path,
+            supply,
+            next.map(|it| &mut it.decoder),
+            batch,
+        );
         if let Some(next_id) = next_id
-            && let (Some(text), Some(next)) =
-                (self.texts.get_mut(&next_id), self.readers.get_mut(&next_id))
-            && !text.is_unidentified()
-            && next.store(&mut text.position, Supply::More)
+            && let (Some(generation), Some(next)) =
+                (self.generations.get_mut(&next_id), self.readers.get_mut(&next_id))
+            && !generation.is_unidentified()
+            && next.store(&mut generation.position, Supply::More)
         {
             self.unsaved.insert(next_id);
         }
 
-        let Some(text) = self.texts.get_mut(&id) else { return };
+        let Some(generation) = self.generations.get_mut(&id) else { return };
         reader.is_behind = batch.is_full();
         reader.is_spent |= supply == Supply::Ended;
-        if !text.is_unidentified() && reader.store(&mut text.position, supply) {
+        if !generation.is_unidentified() && reader.store(&mut generation.position, supply) {
             self.unsaved.insert(id);
         }
         let is_settled =
             supply == Supply::Ended || supply == Supply::Idle && self.format.rows.is_some();
-        text.progress = match () {
-            () if reader.is_behind || supply == Supply::More || text.is_suspect => Progress::Unread,
+        generation.progress = match () {
+            () if reader.is_behind || supply == Supply::More || generation.is_suspect => {
+                Progress::Unread
+            }
             () if is_settled || !reader.has_pending() => Progress::Read,
             () => Progress::Incomplete,
         };
 
         let archive = reader.content.as_ref().filter(|it| it.is_archive());
-        match archive.filter(|_| text.progress != Progress::Unread) {
+        match archive.filter(|_| generation.progress != Progress::Unread) {
             Some(archive)
-                if archive.is_incomplete() && batch.now >= text.changed_at + IDLE_TIMEOUT =>
+                if archive.is_incomplete() && batch.now >= generation.changed_at + IDLE_TIMEOUT =>
             {
                 // The number of missing bytes is unknown. A restart searches for them again.
-                text.position.unread = text.position.unread.max(1);
-                text.progress = Progress::Unread;
-                text.fail(&incomplete_archive());
+                generation.position.unread = generation.position.unread.max(1);
+                generation.progress = Progress::Unread;
+                generation.fail(&incomplete_archive());
                 self.unsaved.insert(id);
             }
             Some(archive) if !archive.is_incomplete() => {
-                text.position.finished = Some(archive.stat.size);
+                generation.position.finished = Some(archive.stat.size);
                 self.unsaved.insert(id);
             }
             Some(_) => {
-                text.progress = Progress::Incomplete;
+                generation.progress = Progress::Incomplete;
                 self.readers.insert(id, reader);
             }
             None => drop(self.readers.insert(id, reader)),

@@ -62,11 +62,11 @@ impl Search<'_> {
             since: 0,
         };
         let (mut targets, mut is_wide) = (Vec::new(), false);
-        for (_, text) in catalog.generations(log) {
-            let position = &text.position;
+        for (_, generation) in catalog.generations_of(log) {
+            let position = &generation.position;
             history.since = history.since.max(position.since);
             history.inodes.insert(position.stat.inode);
-            let is_missing = text.location.is_none()
+            let is_missing = generation.location.is_none()
                 && (is_searched && catalog.has_just_gone(position)
                     || position.unread > 0
                     || position.went_unseen
@@ -74,7 +74,7 @@ impl Search<'_> {
             if is_missing {
                 history.missing.push(position);
             }
-            if is_missing || text.location.is_some() {
+            if is_missing || generation.location.is_some() {
                 is_wide |= is_missing || position.is_blank();
                 add_home(position.real_path());
                 targets.extend(position.at.as_deref());
@@ -156,7 +156,7 @@ impl Search<'_> {
                 && position.current_until.is_some()
                 && (position.stat.created != 0
                     || renamed.is_some_and(|it| it.text.to_string_lossy().contains(stem(log))));
-            let role = if is_log { Role::Generation } else { Role::Relative };
+            let role = if is_log { Role::Rotated } else { Role::Relative };
             found.extend(entry.map(|entry| self.candidate(entry, &history.path, role)));
         }
 
@@ -170,12 +170,12 @@ impl Search<'_> {
             && history.missing.iter().any(|it| it.went_unseen || it.unread > 0 || it.awaits_copy);
 
         for name in listing.starting_with(if is_loose { "" } else { stem(log) }) {
-            let text = name.text.to_string_lossy();
-            let is_related = extends(&text, stem(log)) || is_loose && text.contains(stem(log));
+            let file = name.text.to_string_lossy();
+            let is_related = extends(&file, stem(log)) || is_loose && file.contains(stem(log));
             if is_foreign || !is_related || self.known.contains(&name.inode) {
                 continue;
             }
-            let is_rotation = text != log && log_name(&text) == log;
+            let is_rotation = file != log && log_name(&file) == log;
             let may_be_unread = is_rotation && is_own;
             if !may_be_unread && oldest.is_none() {
                 continue;
@@ -183,12 +183,12 @@ impl Search<'_> {
             let Some(entry) = self.entry(directory, &name.text) else { continue };
 
             // A pattern may also name the file as it was before its compression.
-            let plain = directory.join(uncompressed(&text)).display().to_string();
+            let plain = directory.join(uncompressed(&file)).display().to_string();
             let is_plain_named = self.catalog.patterns.matches(&plain);
             let path = if is_plain_named { &plain } else { &history.path };
             let modified = entry.stat.modified;
             if may_be_unread && (is_log_named || is_plain_named) && modified > history.since {
-                found.push(self.candidate(entry, path, Role::Generation));
+                found.push(self.candidate(entry, path, Role::Rotated));
             } else if oldest.is_some_and(|oldest| modified >= oldest) {
                 found.push(self.candidate(entry, path, Role::Relative));
             }
@@ -224,7 +224,7 @@ impl Search<'_> {
         names
             .filter_map(|name| self.entry(directory, &name.text))
             .filter(|entry| entry.stat.modified > history.since)
-            .map(|entry| self.candidate(entry, &history.path, Role::Generation))
+            .map(|entry| self.candidate(entry, &history.path, Role::Rotated))
             .collect()
     }
 

@@ -1,4 +1,4 @@
-//! One scan: confirms where each text is, and finds the files that need to be identified. All
+//! One scan: confirms where each generation is, and finds the files that need to be identified. All
 //! functions do blocking I/O.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
@@ -6,10 +6,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::candidate::{Candidate, Role};
-use super::catalog::{Catalog, Growth, IgnoreReason, LogKey, Now, Progress, Text, TextId};
+use super::catalog::{
+    Catalog, Generation, GenerationId, Growth, IgnoreReason, LogKey, Now, Progress,
+};
 use super::content::{Content, Inode, Stat};
 use super::directories::{Directories, link_target};
-use super::fingerprint::{HEAD_BYTES, Likeness};
+use super::fingerprint::{Comparison, HEAD_BYTES};
 use super::identify::Suspects;
 use super::patterns::{Entry, Severity};
 use super::reading::READERS_MAX;
@@ -68,7 +70,7 @@ impl Catalog {
         for (log, group) in groups {
             // A listing in the middle of a rotation may lack a generation.
             let is_changing = self.retries < RETRIES_MAX
-                && self.generations(&log).next().is_some()
+                && self.generations_of(&log).next().is_some()
                 && group
                     .iter()
                     .filter_map(|it| it.entry.path.parent())
@@ -102,10 +104,10 @@ impl Catalog {
         self.scanned = files.max(directories.names);
     }
 
-    /// Gives each text the path under which the patterns now match its log, which may be a symbolic
-    /// link instead of its target, or the reverse.
+    /// Gives each generation the path under which the patterns now match its log, which may be a
+    /// symbolic link instead of its target, or the reverse.
     fn realign(&mut self, named: &HashMap<Inode, Entry>, directories: &Directories, now: Now) {
-        if self.texts.is_empty() {
+        if self.generations.is_empty() {
             return;
         }
         let paths = named.values().map(|it| &it.path).chain(&directories.dangling);
@@ -116,19 +118,20 @@ impl Catalog {
             })
             .collect();
 
-        for id in self.texts.keys().copied().collect::<Vec<_>>() {
-            let Some(text) = self.texts.get_mut(&id) else { continue };
-            let (log, real_log) = (text.log.path(), log_path(text.position.real_path()));
+        for id in self.generations.keys().copied().collect::<Vec<_>>() {
+            let Some(generation) = self.generations.get_mut(&id) else { continue };
+            let (log, real_log) =
+                (generation.log.path(), log_path(generation.position.real_path()));
             let alias = by_target.get(&real_log).or_else(|| by_target.get(&log));
             let path = match alias.filter(|_| by_target.get(&log) != Some(&log)) {
                 Some(alias) if log_path(alias) != log => Some(alias.clone()),
-                _ if self.patterns.matches(&text.position.path) => None,
+                _ if self.patterns.matches(&generation.position.path) => None,
                 _ => [log, real_log].into_iter().find(|it| self.patterns.matches(it)),
             };
             let Some(path) = path else { continue };
 
             let log = LogKey::new(&log_path(&path));
-            let position = &mut text.position;
+            let position = &mut generation.position;
             position.at = Some(position.real_path().to_owned()).filter(|it| *it != path);
             position.is_rotated |= is_rotated_name(name_of(&position.path));
             (position.path, position.log) = (path, None);
@@ -152,8 +155,8 @@ impl Catalog {
         logs
     }
 
-    /// Confirms the file of each text, and returns their inodes. Adds the logs that have changed to
-    /// `logs`, and the files that are no longer empty to `filled`.
+    /// Confirms the file of each generation, and returns their inodes. Adds the logs that have
+    /// changed to `logs`, and the files that are no longer empty to `filled`.
     fn locate_all(
         &mut self,
         named: &mut HashMap<Inode, Entry>,
@@ -168,16 +171,17 @@ impl Catalog {
             self.watched_since_ms = now.wall_ms;
         }
 
-        for text in self.texts.values_mut().filter(|it| it.growth == Growth::Unscanned) {
-            text.growth = Growth::Scanned;
+        for generation in self.generations.values_mut().filter(|it| it.growth == Growth::Unscanned)
+        {
+            generation.growth = Growth::Scanned;
         }
 
         let mut known = HashSet::with_capacity(named.len());
-        for id in self.texts.keys().copied().collect::<Vec<_>>() {
-            let Some(text) = self.texts.get(&id) else { continue };
-            let (position, log) = (&text.position, text.log.clone());
+        for id in self.generations.keys().copied().collect::<Vec<_>>() {
+            let Some(generation) = self.generations.get(&id) else { continue };
+            let (position, log) = (&generation.position, generation.log.clone());
             if position.gone_ms.is_some() {
-                if text.is_suspect {
+                if generation.is_suspect {
                     self.lose(id, true, false, now);
                 } else if is_first && self.has_just_gone(position) {
                     self.search_for(id, now.monotonic);
@@ -190,17 +194,17 @@ impl Catalog {
                 self.lose(id, false, is_unseen, now);
                 continue;
             };
-            let is_changed = text.is_suspect || !position.stat.is_unchanged(&entry.stat);
+            let is_changed = generation.is_suspect || !position.stat.is_unchanged(&entry.stat);
             if is_changed || is_first {
                 logs.insert(log.clone());
             }
-            let last = text.location.as_deref().unwrap_or_else(|| match is_named {
+            let last = generation.location.as_deref().unwrap_or_else(|| match is_named {
                 true => Path::new(&position.path),
                 false => Path::new(position.real_path()),
             });
             // A log that was empty may have been filled and truncated any number of times.
             let may_be_rotated = entry.path != last
-                || !is_named && text.is_current
+                || !is_named && generation.is_current
                 || is_unseen && is_changed && position.is_blank();
             if is_first && position.current_until.is_some() {
                 self.searches.entry(log.clone()).or_insert(now.monotonic);
@@ -209,10 +213,10 @@ impl Catalog {
                 self.note_rotation(id, now);
             }
 
-            let Some(Text { position, .. }) = self.texts.get(&id) else { continue };
+            let Some(Generation { position, .. }) = self.generations.get(&id) else { continue };
             if position.is_blank() && entry.stat.size > 0 {
-                // A copy starts empty too, so the file's first text is identified like a new file.
-                let role = if is_named { Role::Named } else { Role::Generation };
+                // A copy starts empty too, so the file's first bytes are identified like a new file.
+                let role = if is_named { Role::Named } else { Role::Rotated };
                 let path =
                     if is_named { entry.path.display().to_string() } else { position.path.clone() };
                 let (entry, blank) = (entry.clone(), Some(id));
@@ -226,12 +230,15 @@ impl Catalog {
                 }
                 continue;
             } else if is_named
-                && self.texts.get(&id).is_some_and(|it| it.location.as_ref() != Some(&entry.path))
+                && self
+                    .generations
+                    .get(&id)
+                    .is_some_and(|it| it.location.as_ref() != Some(&entry.path))
             {
                 // The log's directory may have been renamed.
                 let path = entry.path.to_string_lossy();
                 if name_of(&path) == log.name()
-                    && self.texts.get(&id).is_some_and(|it| it.position.path != path)
+                    && self.generations.get(&id).is_some_and(|it| it.position.path != path)
                 {
                     self.assign(id, &LogKey::new(&path));
                 }
@@ -242,10 +249,10 @@ impl Catalog {
         known
     }
 
-    /// The file that last had the text `id`, and whether it matches a pattern.
-    fn locate(&self, id: TextId, named: &mut HashMap<Inode, Entry>) -> Option<(Entry, bool)> {
-        let text = self.texts.get(&id)?;
-        let position = &text.position;
+    /// The file that last had the generation `id`, and whether it matches a pattern.
+    fn locate(&self, id: GenerationId, named: &mut HashMap<Inode, Entry>) -> Option<(Entry, bool)> {
+        let generation = self.generations.get(&id)?;
+        let position = &generation.position;
         let is_own = |it: &Entry| {
             it.stat.is_same_file(&position.stat) || it.path == Path::new(&position.path)
         };
@@ -260,60 +267,62 @@ impl Catalog {
             let stat = Stat::at(&path).filter(|it| it.is_same_file(&position.stat))?;
             Some((Entry { path, stat }, false))
         };
-        let last = text.location.clone().filter(|_| !text.is_named);
+        let last = generation.location.clone().filter(|_| !generation.is_named);
         at(last.unwrap_or_else(|| position.real_path().into())).or_else(|| {
             let path = self.readers.get(&id)?.content.as_ref()?.current_path()?;
             self.patterns.folders.check(&path).ok().and_then(|()| at(path))
         })
     }
 
-    /// The file that has the text `id`, as it is now. `None` if it has moved or cannot be opened.
-    pub(super) fn open_text(&self, id: TextId, path: Option<&Path>) -> Option<Content> {
-        let text = self.texts.get(&id)?;
+    /// The file that has the generation `id`, as it is now. `None` if it has moved or cannot be
+    /// opened.
+    pub(super) fn open_generation(&self, id: GenerationId, path: Option<&Path>) -> Option<Content> {
+        let generation = self.generations.get(&id)?;
         let mut content = match self.readers.get(&id).and_then(|it| it.content.as_ref()) {
             Some(content) => content.reopen(self.patterns.ratio_max).ok()?,
             None => {
-                let path = path.or(text.location.as_deref())?;
-                self.patterns.open(path, text.position.stat.inode).ok()??
+                let path = path.or(generation.location.as_deref())?;
+                self.patterns.open(path, generation.position.stat.inode).ok()??
             }
         };
-        content.allow(text.position.length());
+        content.allow(generation.position.length());
         Some(content)
     }
 
-    /// Whether the changed file `entry` still has the text `id`. If that cannot be told, the text's
-    /// reader finds the reason.
-    fn confirm(&mut self, id: TextId, entry: &Entry) -> bool {
-        let content = self.open_text(id, Some(&entry.path));
-        let Some(text) = self.texts.get_mut(&id) else { return false };
-        let position = &mut text.position;
+    /// Whether the changed file `entry` still has the generation `id`. If that cannot be told, the
+    /// generation's reader finds the reason.
+    fn confirm(&mut self, id: GenerationId, entry: &Entry) -> bool {
+        let content = self.open_generation(id, Some(&entry.path));
+        let Some(generation) = self.generations.get_mut(&id) else { return false };
+        let position = &mut generation.position;
         let is_intact = content.and_then(|mut content| {
             position.is_archive = content.is_archive();
             let (print, reach) = (&position.print, position.reach());
-            let likeness = match text.is_suspect {
+            let comparison = match generation.is_suspect {
                 true => print.compare_whole(&mut content, reach),
                 false if content.is_archive() => {
                     return Some(print.has_head(&content.read(0, HEAD_BYTES).ok()?));
                 }
                 false => print.compare(&mut content, reach),
             };
-            Some(likeness.ok()? == Likeness::Covers)
+            Some(comparison.ok()? == Comparison::Covers)
         });
 
-        if is_intact != Some(false) && std::mem::take(&mut text.is_suspect) {
-            text.progress = Progress::Unread;
+        if is_intact != Some(false) && std::mem::take(&mut generation.is_suspect) {
+            generation.progress = Progress::Unread;
             self.readers.remove(&id);
         }
         is_intact != Some(false)
     }
 
-    /// Forgets the ignored files that have changed, or that a missing text may need.
+    /// Forgets the ignored files that have changed, or that a missing generation may need.
     fn review_ignored(&mut self, logs: &mut BTreeSet<LogKey>) {
         let mut ignored = std::mem::take(&mut self.ignored);
         ignored.retain(|_, file| {
             let is_valid = match &file.reason {
-                IgnoreReason::CopyOf(id) => self.texts.get(id).is_some_and(|text| {
-                    self.is_readable(*id, text) || !self.searches.contains_key(&text.log)
+                IgnoreReason::CopyOf(id) => self.generations.get(id).is_some_and(|generation| {
+                    self.is_readable(*id, generation)
+                        || !self.searches.contains_key(&generation.log)
                 }),
                 IgnoreReason::Unrelated => !self.searches.contains_key(&file.log),
                 IgnoreReason::Refused(_) => true,
@@ -328,7 +337,8 @@ impl Catalog {
         self.ignored = ignored;
     }
 
-    /// The `named` files that have no text yet, and the rotated files of their logs and of `logs`.
+    /// The `named` files that have no generation yet, and the rotated files of their logs and of
+    /// `logs`.
     fn candidates(
         &self,
         named: HashMap<Inode, Entry>,
@@ -360,11 +370,11 @@ impl Catalog {
                     // A pattern may match the `olddir` too.
                     Some(other) if other.role == Role::Named => {
                         let is_elsewhere = directory_of(&other.path) != directory_of(&log.path());
-                        if found.role == Role::Generation && is_elsewhere {
+                        if found.role == Role::Rotated && is_elsewhere {
                             other.log = found.log;
                         }
                     }
-                    Some(other) if other.role == Role::Generation || !is_rotation => {}
+                    Some(other) if other.role == Role::Rotated || !is_rotation => {}
                     _ => drop(candidates.insert(inode, found)),
                 }
             }
@@ -372,17 +382,22 @@ impl Catalog {
         candidates
     }
 
-    /// Queues the texts that need a reader.
+    /// Queues the generations that need a reader.
     fn enqueue(&mut self) {
         // An open file is polled more often, and can still be read after its deletion.
         let in_sight =
-            self.texts.values().filter(|it| it.location.is_some() && !it.position.is_archive);
+            self.generations.values().filter(|it| it.location.is_some() && !it.position.is_archive);
         let opens_all = self.skipped.is_some() && in_sight.count() <= READERS_MAX;
-        for (id, text) in &self.texts {
-            let is_due = text.progress != Progress::Read || opens_all && !text.position.is_archive;
+        for (id, generation) in &self.generations {
+            let is_due = generation.progress != Progress::Read
+                || opens_all && !generation.position.is_archive;
             let is_refused =
-                text.problem.as_ref().is_some_and(|it| it.severity == Severity::Refusal);
-            if is_due && !is_refused && text.location.is_some() && !self.readers.contains_key(id) {
+                generation.problem.as_ref().is_some_and(|it| it.severity == Severity::Refusal);
+            if is_due
+                && !is_refused
+                && generation.location.is_some()
+                && !self.readers.contains_key(id)
+            {
                 self.queue.insert(*id);
             }
         }

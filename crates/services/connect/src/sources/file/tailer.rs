@@ -168,8 +168,8 @@ impl Tailer<'_> {
         let unparsed = "most lines have neither a time nor a level: try them with `keld pipe test`, and add a `parse` step";
         let warning = catalog.warning().or(is_unparsed.then_some(unparsed)).unwrap_or_default();
 
-        let texts = [failure.clone().unwrap_or_default(), warning.to_owned()];
-        let [logged_failure, logged_warning] = std::mem::replace(&mut self.logged, texts);
+        let messages = [failure.clone().unwrap_or_default(), warning.to_owned()];
+        let [logged_failure, logged_warning] = std::mem::replace(&mut self.logged, messages);
         if let Some(failure) = failure.as_ref().filter(|it| **it != logged_failure) {
             tracing::error!(pipe = pipe.name, "{failure}");
         }
@@ -177,12 +177,12 @@ impl Tailer<'_> {
             tracing::warn!(pipe = pipe.name, "{warning}");
         }
 
-        let in_sight = catalog.texts.values().filter(|text| text.location.is_some());
+        let in_sight = catalog.generations.values().filter(|it| it.location.is_some());
         report.differs(failure);
         report.warn_of_input(warning);
         report.follows(FileActivity {
-            matched: in_sight.clone().filter(|text| text.is_named).count(),
-            lag_bytes: in_sight.map(|text| text.position.unread).sum(),
+            matched: in_sight.clone().filter(|it| it.is_named).count(),
+            lag_bytes: in_sight.map(|it| it.position.unread).sum(),
             unparsed: self.unparsed,
         });
         report.is(PipeState::Running, "");

@@ -1,4 +1,4 @@
-//! Which files have the same text, and which only look alike.
+//! Which files have the same content, and which only look alike.
 
 use std::os::unix::fs::MetadataExt as _;
 

@@ -1,4 +1,4 @@
-//! Decides whether a file has a text that is known. All functions do blocking I/O.
+//! Decides whether a file has a generation that is known. All functions do blocking I/O.
 //!
 //! Equal bytes alone decide only if they are distinctive. A banner, a header row or `ok` can be in
 //! any number of files, so then the names must be related too.
@@ -6,9 +6,9 @@
 use std::io;
 
 use super::candidate::{COPY_AGE_MAX_NS, Candidate, Role};
-use super::catalog::{Catalog, Now, Text, TextId};
+use super::catalog::{Catalog, Generation, GenerationId, Now};
 use super::content::{Content, READ_BYTES, START_BYTES, Stat, index, slice};
-use super::fingerprint::{HEAD_BYTES, Likeness, SAMPLE_BYTES};
+use super::fingerprint::{Comparison, HEAD_BYTES, SAMPLE_BYTES};
 use super::position::FilePosition;
 use super::rotated_names::{
     directory_of, extends, is_rotated_name, log_name, name_of, uncompressed,
@@ -20,7 +20,7 @@ const DISTINCTIVE_BYTES: u64 = 64 * 1024;
 /// A file that was modified this recently may be a copy in progress, in milliseconds.
 const COPYING_MS: i64 = 2000;
 
-/// For how long a rotation may still bring the file of a missing text, in milliseconds.
+/// For how long a rotation may still bring the file of a missing generation, in milliseconds.
 const JUST_GONE_MS: i64 = 60_000;
 
 /// A file that is being identified.
@@ -28,20 +28,20 @@ pub(super) struct Unknown<'a> {
     pub(super) candidate: &'a Candidate,
     pub(super) name: String,
     pub(super) content: Content,
-    /// The first bytes of its text.
+    /// Its first bytes, after decompression.
     pub(super) start: Vec<u8>,
 }
 
-/// How a file matches a text. Among matches of the same length, a later variant is preferred.
+/// How a file matches a generation. Among matches of the same length, a later variant is preferred.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Relation {
-    /// The file is a copy of a missing text from before the position, and may yet catch up.
+    /// The file is a copy of a missing generation from before the position, and may yet catch up.
     Stale,
     /// The file is the copy of a truncated log that lacks the last lines which were read.
     Shortened,
-    /// The file has the beginning of a text that another file still has.
+    /// The file has the beginning of a generation that another file still has.
     Copy,
-    /// The text continues in the file.
+    /// The generation continues in the file.
     Continues,
     /// The relation is not known yet.
     Undecided,
@@ -73,11 +73,11 @@ impl Unknown<'_> {
         (now.wall_ms - self.content.stat.modified / 1_000_000).abs() < COPYING_MS
     }
 
-    /// Whether the file has a name that a rotation or a backup would give to `text`.
-    fn is_named_after(&self, text: &Text) -> bool {
-        let position = &text.position;
+    /// Whether the file has a name that a rotation or a backup would give to `generation`.
+    fn is_named_after(&self, generation: &Generation) -> bool {
+        let position = &generation.position;
         let names = [name_of(&position.path), name_of(position.real_path())];
-        let has_rotated_name = self.candidate.fits_scheme && self.candidate.log == text.log
+        let has_rotated_name = self.candidate.fits_scheme && self.candidate.log == generation.log
             || is_rotated_name(&self.name)
                 && names.iter().any(|name| log_name(name) == log_name(&self.name));
         let is_rotation = has_rotated_name
@@ -108,29 +108,32 @@ impl Catalog {
         position.gone_ms.is_some_and(|it| it >= self.looked_ms - JUST_GONE_MS)
     }
 
-    /// Returns the shared bytes and the relation of `file` and the text `id`, if they are related.
+    /// Returns the shared bytes and the relation of `file` and the generation `id`, if they are
+    /// related.
     pub(super) fn relation(
         &self,
         file: &mut Unknown,
-        id: TextId,
+        id: GenerationId,
         now: Now,
     ) -> io::Result<Option<(u64, Relation)>> {
-        let Some(text) = self.texts.get(&id) else { return Ok(None) };
-        if text.position.print.head == 0 || !text.position.print.may_match(&file.start) {
+        let Some(generation) = self.generations.get(&id) else { return Ok(None) };
+        if generation.position.print.head == 0 || !generation.position.print.may_match(&file.start)
+        {
             return Ok(None);
         }
 
-        file.content.allow(text.position.length());
-        if self.is_readable(id, text) {
-            self.relation_to_readable(file, id, text, now)
+        file.content.allow(generation.position.length());
+        if self.is_readable(id, generation) {
+            self.relation_to_readable(file, id, generation, now)
         } else {
-            self.relation_to_missing(file, id, text, now)
+            self.relation_to_missing(file, id, generation, now)
         }
     }
 
-    /// Whether `file` is where the text would be after a move of its directory, or a replacement.
-    fn has_taken_over(&self, file: &Unknown, text: &Text, shared: u64) -> bool {
-        let position = &text.position;
+    /// Whether `file` is where the generation would be after a move of its directory, or a
+    /// replacement.
+    fn has_taken_over(&self, file: &Unknown, generation: &Generation, shared: u64) -> bool {
+        let position = &generation.position;
         let is_same_name =
             file.candidate.role == Role::Named && file.name == name_of(&position.path);
         is_same_name
@@ -141,12 +144,12 @@ impl Catalog {
                 || !self.patterns.matches(&position.path))
     }
 
-    /// Whether `file` has the inode or the name of the missing `text`.
-    fn is_related(&self, file: &Unknown, text: &Text, shared: u64) -> bool {
-        let position = &text.position;
+    /// Whether `file` has the inode or the name of the missing `generation`.
+    fn is_related(&self, file: &Unknown, generation: &Generation, shared: u64) -> bool {
+        let position = &generation.position;
         let has_moved = !self.patterns.matches(&position.path) || file.has_time_of(position);
-        let is_rotation = file.is_named_after(text)
-            && (file.candidate.log == text.log
+        let is_rotation = file.is_named_after(generation)
+            && (file.candidate.log == generation.log
                 || has_moved
                 || file.candidate.entry.path.parent() == Some(directory_of(position.real_path())))
             && (!position.is_rotated
@@ -157,17 +160,17 @@ impl Catalog {
                 || has_moved);
         is_rotation
             || file.content.stat.is_same_file(&position.stat) && !position.awaits_copy
-            || self.has_taken_over(file, text, shared)
+            || self.has_taken_over(file, generation, shared)
     }
 
     fn relation_to_missing(
         &self,
         file: &mut Unknown,
-        id: TextId,
-        text: &Text,
+        id: GenerationId,
+        generation: &Generation,
         now: Now,
     ) -> io::Result<Option<(u64, Relation)>> {
-        let position = &text.position;
+        let position = &generation.position;
         let (reach, stat) = (position.reach(), file.content.stat);
         if position.finished.is_some() && stat.is_unchanged(&position.stat) {
             return Ok(Some((u64::MAX, Relation::Continues)));
@@ -183,19 +186,19 @@ impl Catalog {
         let is_backup = position.is_continued && file.candidate.role == Role::Relative;
         if is_superseded
             || is_backup
-            || !self.is_related(file, text, shared) && !file.is_distinctive(shared)
+            || !self.is_related(file, generation, shared) && !file.is_distinctive(shared)
         {
             return Ok(None);
         }
 
-        let likeness = position.print.compare_whole(&mut file.content, reach)?;
-        if likeness == Likeness::Differs {
+        let comparison = position.print.compare_whole(&mut file.content, reach)?;
+        if comparison == Comparison::Differs {
             return Ok(None);
         }
         // Lines that are only in the reader's memory are written first.
         let length = file.content.length()?;
         let is_held = self.readers.get(&id).is_some_and(|it| it.fetched() > length);
-        let Likeness::Shorter(verified) = likeness else {
+        let Comparison::Shorter(verified) = comparison else {
             let is_same_file = stat.is_same_file(&position.stat) && !position.awaits_copy;
             let relation = if is_held && stat.inode != position.stat.inode {
                 Relation::Undecided
@@ -210,7 +213,7 @@ impl Catalog {
         let age = position.stat.modified.saturating_sub(stat.modified);
         let is_earlier = (0..COPY_AGE_MAX_NS).contains(&age);
         let is_rotation = !is_table
-            && file.is_named_after(text)
+            && file.is_named_after(generation)
             && file.candidate.role != Role::Relative
             && (file.content.is_archive() || !is_rotated_name(name_of(position.real_path())));
         // Without that, the copy of a truncated log must not be a later generation: the pipe saw the
@@ -223,7 +226,7 @@ impl Catalog {
                 || line_breaks >= 4 && file.is_distinctive(verified)
                 || file.content.is_archive() && stat.modified >= stat.created);
         let is_alike = verified > 0
-            && (self.has_taken_over(file, text, verified) || file.is_distinctive(verified));
+            && (self.has_taken_over(file, generation, verified) || file.is_distinctive(verified));
         let relation = match () {
             () if is_rotation && (is_earlier || is_awaited) && is_held => Relation::Undecided,
             () if is_rotation && (is_earlier || is_awaited) => Relation::Shortened,
@@ -237,31 +240,32 @@ impl Catalog {
     fn relation_to_readable(
         &self,
         file: &mut Unknown,
-        id: TextId,
-        text: &Text,
+        id: GenerationId,
+        generation: &Generation,
         now: Now,
     ) -> io::Result<Option<(u64, Relation)>> {
-        let position = &text.position;
-        if text.location.is_none() && file.content.stat.inode == position.stat.inode {
+        let position = &generation.position;
+        if generation.location.is_none() && file.content.stat.inode == position.stat.inode {
             return Ok(Some((u64::MAX, Relation::Continues)));
         }
         // The copy of a log appears before its truncation, and an archive before its original goes.
         let original = name_of(position.real_path());
-        let is_copying = file.candidate.log == text.log
-            && file.is_named_after(text)
+        let is_copying = file.candidate.log == generation.log
+            && file.is_named_after(generation)
             && (!position.is_rotated && !is_rotated_name(original)
                 || uncompressed(&file.name) == original
-                || file.content.is_archive() && text.location.is_none())
+                || file.content.is_archive() && generation.location.is_none())
             || extends(&file.name, original);
         // A scan that finds a log and its copy at once takes the copy first.
-        let is_original = file.candidate.log == text.log
+        let is_original = file.candidate.log == generation.log
             && !is_rotated_name(&file.name)
             && is_rotated_name(original)
             && !position.is_archive
             && position.reach() == 0
             && position.stat.created >= file.content.stat.created;
-        let has_left =
-            |file: &Unknown, shared| !text.is_named && self.has_taken_over(file, text, shared);
+        let has_left = |file: &Unknown, shared| {
+            !generation.is_named && self.has_taken_over(file, generation, shared)
+        };
         let is_long = file.start.len() as u64 == START_BYTES;
         let most = if is_long { u64::MAX } else { file.start.len() as u64 };
         if !is_copying && !is_original && !has_left(file, most) && !file.is_distinctive(most) {
@@ -269,8 +273,8 @@ impl Catalog {
         }
 
         let undecided = Ok(Some((u64::MAX, Relation::Undecided)));
-        let Some(mut other) = self.open_text(id, None) else {
-            let stat = text.location.as_deref().and_then(Stat::at);
+        let Some(mut other) = self.open_generation(id, None) else {
+            let stat = generation.location.as_deref().and_then(Stat::at);
             let has_moved = stat.is_none_or(|it| it.inode != position.stat.inode);
             return if has_moved { undecided } else { Ok(None) };
         };
@@ -278,7 +282,7 @@ impl Catalog {
         let is_alike = file.start.starts_with(&other_start) || other_start.starts_with(&file.start);
         let mut lengths = None;
         if is_alike
-            && position.print.compare(&mut file.content, position.reach())? != Likeness::Differs
+            && position.print.compare(&mut file.content, position.reach())? != Comparison::Differs
         {
             let Ok(other_length) = other.length() else { return Ok(None) };
             let length = file.content.length()?;
@@ -289,7 +293,8 @@ impl Catalog {
         }
         // Last, because the log may have been truncated since the scan confirmed it.
         let is_intact = other.is_archive()
-            || position.print.compare(&mut other, position.reach()).ok() == Some(Likeness::Covers);
+            || position.print.compare(&mut other, position.reach()).ok()
+                == Some(Comparison::Covers);
         if !is_intact {
             return undecided;
         }
