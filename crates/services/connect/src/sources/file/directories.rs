@@ -13,6 +13,9 @@ use super::content::{Inode, Stat};
 /// A directory with more subdirectories than this is not searched for an `olddir`.
 const NEIGHBOURS_MAX: usize = 64;
 
+/// In a directory with more names than this, a copy of a log must start with the log's stem.
+pub(super) const NAMES_MAX: usize = 1000;
+
 pub(super) struct Name {
     pub(super) text: OsString,
     pub(super) inode: Inode,

@@ -323,6 +323,8 @@ impl Catalog {
         let is_same_file = stat.is_same_file(&position.stat)
             && !position.awaits_copy
             && position.is_archive == file.content.is_archive();
+        let is_log = candidate.role == Role::Named && !candidate.is_rotation();
+        position.current_until = position.current_until.filter(|_| !is_log);
         let mut lost = None;
 
         if !is_same_file {
@@ -362,7 +364,6 @@ impl Catalog {
                 if is_read { 0 } else { length.saturating_sub(position.cursor.end()) };
             position.stat = stat;
             // The files that were copied with a log are not its new generations.
-            let is_log = candidate.role == Role::Named && !candidate.is_rotation();
             if is_log && !position.is_rotated && position.reach() > 0 {
                 position.since = position.since.max(now.wall_ms.saturating_mul(1_000_000));
             }
@@ -426,7 +427,8 @@ impl Catalog {
         }
 
         let is_skipped = self.skipped.is_some_and(|it| it.all) || self.is_skipped_archive(file);
-        let end = if is_skipped && !is_archive { stat.size } else { self.skip_moved_lines(file)? };
+        let end =
+            if is_skipped && !is_archive { stat.size } else { self.skip_moved_lines(file, now)? };
         let mut position = FilePosition {
             path: candidate.path.clone(),
             log: Some(candidate.log.path()),

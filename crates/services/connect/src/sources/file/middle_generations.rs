@@ -12,7 +12,7 @@ use super::identify::Suspects;
 use super::patterns::Entry;
 use super::position::Gap;
 use super::rotated_names::{NameAge, directory_of, is_rotated_name, name_of, uncompressed};
-use super::rotation_scheme::{Fit, RotationScheme};
+use super::rotation_scheme::{Fit, RotationScheme, numbered_namesakes};
 
 /// How many of a log's last generations show how it rotates.
 const EXAMPLES_MAX: usize = 8;
@@ -34,6 +34,8 @@ struct Rotation {
     seen: i64,
     /// The file that has the name now.
     current: Option<Stat>,
+    /// Whether the log was empty, so that no content shows where its next lines went.
+    was_empty: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -134,7 +136,7 @@ impl Catalog {
                 continue;
             };
             let before = (position.current_until.take(), position.gap.clone());
-            if location.is_some() || position.gap.is_none() {
+            if location.is_some() || position.is_blank() || position.gap.is_none() {
                 position.gap = gap.clone().filter(|_| id == oldest.unwrap_or(first));
                 let is_open =
                     position.gap.is_some() || !has_current || location.is_none() && is_searched;
@@ -152,7 +154,8 @@ impl Catalog {
     fn rotation(&self, generation: &Generation, seen: i64) -> Option<Rotation> {
         let (log, path) = (generation.log.clone(), generation.log.path());
         let has_moved = self.generations_of(&log).any(|(_, it)| it.position.real_path() != path);
-        if !has_moved || !self.patterns.matches(&generation.position.path) {
+        let was_empty = generation.position.is_blank() || generation.is_current;
+        if !has_moved && !was_empty || !self.patterns.matches(&generation.position.path) {
             return None;
         }
 
@@ -163,7 +166,7 @@ impl Catalog {
         let current = Stat::at(Path::new(&path));
         let path =
             if self.patterns.matches(&path) { path } else { generation.position.path.clone() };
-        Some(Rotation { log, path, real_path, seen, current })
+        Some(Rotation { log, path, real_path, seen, current, was_empty })
     }
 
     /// The unknown files that have changed since the log was last seen, and whose paths are like
@@ -182,6 +185,12 @@ impl Catalog {
                 for (path, fit) in scheme.files(directories) {
                     fits.entry(path).and_modify(|it| *it = fit.max(*it)).or_insert(fit);
                 }
+            }
+        }
+        let has_example = self.generations_of(&rotation.log).any(|(_, it)| it.is_rotated_file());
+        if rotation.was_empty && !has_example {
+            for path in numbered_namesakes(&rotation.real_path, directories) {
+                fits.entry(path).or_insert(Fit::Similar);
             }
         }
 

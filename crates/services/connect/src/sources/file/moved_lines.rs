@@ -14,6 +14,7 @@ use super::decoder::Cursor;
 use super::fingerprint::{Comparison, Fingerprint, HEAD_BYTES, SAMPLE_BYTES, line_sum, line_sums};
 use super::matching::Unknown;
 use super::position::FilePosition;
+use super::reader::Reader;
 
 /// How many of a log's last generations are compared.
 const RECENT_MAX: usize = 8;
@@ -214,7 +215,7 @@ impl Catalog {
     }
 
     /// The length of the start of the new `file` that its log's last generation has too.
-    pub(super) fn skip_moved_lines(&mut self, file: &mut Unknown) -> io::Result<u64> {
+    pub(super) fn skip_moved_lines(&mut self, file: &mut Unknown, now: Now) -> io::Result<u64> {
         if self.format.rows.is_some() || file.content.is_archive() || file.start.is_empty() {
             return Ok(0);
         }
@@ -223,18 +224,7 @@ impl Catalog {
         let is_log = file.candidate.role == Role::Named && !file.candidate.is_rotation();
 
         if self.is_readable(id, generation) {
-            // The former file is read to its end, so the new one is compared with that.
-            let former = self.open_generation(id, None).filter(|it| is_log && !it.is_archive());
-            let Some(mut former) = former else { return Ok(0) };
-            let length = former.stat.size;
-            let is_rotated = generation.location.is_some() || position.is_rotated;
-            let compared = if is_rotated { size + SAMPLE_BYTES } else { length };
-            let from = length.saturating_sub(compared.min(END_BYTES_MAX));
-            let sums = line_sums(&former.read(from, length)?, from > 0, usize::MAX);
-            let scanner = LineScanner::new(0, size.min(length.saturating_sub(1)));
-            let overlap = find_overlap(&mut file.content, scanner, &sums, None)?;
-            let is_proven = |it: &Overlap| !is_rotated || it.is_complete && it.timed >= TIMED_LINES;
-            return Ok(overlap.filter(is_proven).map_or(0, |it| it.end));
+            return if is_log { self.skip_lines_of_readable(id, file, now) } else { Ok(0) };
         }
 
         // A rotated file has the lines if the log was appended to it.
@@ -255,6 +245,50 @@ impl Catalog {
             self.unsaved.insert(id);
         }
         Ok(overlap.end)
+    }
+
+    /// Like [`Self::skip_moved_lines`], if the former file is in sight or open. It is read to its end,
+    /// so the new one is compared with that.
+    fn skip_lines_of_readable(
+        &mut self,
+        id: GenerationId,
+        file: &mut Unknown,
+        now: Now,
+    ) -> io::Result<u64> {
+        let former = self.open_generation(id, None).filter(|it| !it.is_archive());
+        let (Some(mut former), Some(generation)) = (former, self.generations.get_mut(&id)) else {
+            return Ok(0);
+        };
+        let position = &mut generation.position;
+        let (length, size) = (former.stat.size, file.content.stat.size);
+        let is_rotated = generation.location.is_some() || position.is_rotated;
+        let compared = if is_rotated { size + SAMPLE_BYTES } else { length };
+        let from = length.saturating_sub(compared.min(END_BYTES_MAX));
+        let last = former.read(from, length)?;
+
+        let scanner = LineScanner::new(0, size.min(length.saturating_sub(1)));
+        let sums = line_sums(&last, from > 0, usize::MAX);
+        let is_proven = |it: &Overlap| !is_rotated || it.is_complete && it.timed >= TIMED_LINES;
+        let overlap = find_overlap(&mut file.content, scanner, &sums, None)?;
+        let Some(Overlap { end, .. }) = overlap.filter(is_proven) else { return Ok(0) };
+
+        // A deleted file does not survive a restart, so the new one takes over its unread lines.
+        let unread = slice(&last, position.reach().saturating_sub(from), length - from);
+        let start = end.saturating_sub(unread.len() as u64);
+        let takes_over = !is_rotated
+            && position.reach() >= from
+            && position.reach() == position.cursor.end()
+            && file.content.read(start, end)? == unread;
+        if !takes_over {
+            return Ok(end);
+        }
+        position.print = Fingerprint::of(&mut former, length)?;
+        (position.cursor, position.unread) = (Cursor::at(length), 0);
+        self.readers.remove(&id);
+        self.unsaved.insert(id);
+        let reader = Reader::open(former, position, &self.format, now.monotonic);
+        self.readers.extend(reader.ok().flatten().map(|reader| (id, reader)));
+        Ok(start)
     }
 
     /// Notes that another generation has the next `bytes` after the position of the missing `id`.

@@ -223,6 +223,9 @@ impl Reader {
         let has_moved = cursor != position.cursor;
         if has_moved {
             position.print.advance(&self.window, self.first, reach);
+            if cursor.has_rows() {
+                position.print.lines = Vec::new();
+            }
             self.whole = self.whole.take().filter(|_| former >= self.first);
             if let Some(whole) = &mut self.whole {
                 let from = former - self.first;

@@ -8,15 +8,12 @@ use std::path::{Path, PathBuf};
 use super::candidate::{COPY_AGE_MAX_NS, Candidate, Role};
 use super::catalog::{Catalog, LogKey};
 use super::content::{Inode, Stat};
-use super::directories::{Directories, link_target};
+use super::directories::{Directories, NAMES_MAX, link_target};
 use super::patterns::Entry;
 use super::position::FilePosition;
 use super::rotated_names::{
     NameAge, directory_of, extends, is_rotated_name, log_name, name_of, shape, stem, uncompressed,
 };
-
-/// In a directory with more names than this, a copy of a log must start with the log's name.
-const NAMES_MAX: usize = 1000;
 
 /// The directories to search, each with a name that the log has there. The value is whether a file
 /// with a rotated form of that name belongs to the log.

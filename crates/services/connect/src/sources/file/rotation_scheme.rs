@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 
 use regex::Regex;
 
-use super::directories::Directories;
+use super::directories::{Directories, NAMES_MAX};
 use super::rotated_names::{directory_of, log_name, name_of, stem, uncompressed};
 
 /// Stands for the log's name within the name of a rotated file.
@@ -48,6 +48,25 @@ fn outline(name: &str) -> Vec<(bool, Option<char>)> {
     words
         .map(|word| (word.contains(char::is_numeric), word.chars().find(|it| is_mark(*it))))
         .collect()
+}
+
+/// The files beside the `log` that have its stem and a further number in their names, and that
+/// are not rotated from a log with a usual name.
+pub(super) fn numbered_namesakes(log: &str, listings: &mut Directories) -> Vec<PathBuf> {
+    let (directory, log) = (directory_of(log), name_of(log));
+    let listing = listings.list(directory);
+    let start = if listing.names.len() <= NAMES_MAX { "" } else { stem(log) };
+    let names = listing.starting_with(start).map(|it| it.text.to_string_lossy());
+    let namesakes = names.filter(|name| {
+        let has_number = |(before, after): (&str, &str)| {
+            before.contains(char::is_numeric) || after.contains(char::is_numeric)
+        };
+        uncompressed(name).split_once(stem(log)).is_some_and(has_number) && {
+            let origin = log_name(name);
+            origin == **name || origin != log && !directory.join(origin).exists()
+        }
+    });
+    namesakes.map(|name| directory.join(&*name)).collect()
 }
 
 impl<'a> RotationScheme<'a> {

@@ -38,9 +38,10 @@ fn the_middle_files_of_three_rotations_are_read_whatever_their_names() {
         "app.log1799181723 app.log1799181730 app.log1799181741",
     ] {
         for method in ["rename", "rename of an empty log", "copytruncate"] {
-            // Nothing shows where the copy of a log is if it has neither its inode nor its name.
+            // The pipe does not find these copies, and fails.
             let is_empty = method.contains("empty");
-            if is_empty && names.contains(".gz") || method != "rename" && names.starts_with('@') {
+            let is_elsewhere = names.starts_with('@') || names.starts_with("arch/");
+            if is_empty && names.contains(".gz") || method == "copytruncate" && is_elsewhere {
                 continue;
             }
 
@@ -93,4 +94,14 @@ fn a_file_that_may_be_another_programs_log_fails_the_pipe_until_the_user_decides
             source.expect(11, "a file that is skipped");
         }
     }
+}
+
+#[test]
+fn the_archive_of_a_log_that_was_empty_is_reported() {
+    let mut source = stopped("logs/app.log", "app.log", true);
+    source.compress("app.log", "app_20270101.gz");
+    source.append("app.log", lines(11..=11));
+    source.run(5);
+    let failure = source.failure().unwrap_or_default();
+    assert!(failure.contains("app_20270101.gz may have been rotated"), "{failure}");
 }
