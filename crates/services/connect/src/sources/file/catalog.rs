@@ -290,6 +290,18 @@ impl Catalog {
         self.changes.extend(generation.saved_key.map(|key| (key, None)));
     }
 
+    /// Makes the generation `id`, which has no reader, the last of its log.
+    pub(super) fn renumber(&mut self, id: GenerationId) {
+        let Some(mut generation) = self.generations.remove(&id) else { return };
+        let number = self.next_id;
+        self.next_id += 1;
+        generation.position.number = number;
+        self.by_log.remove(&(generation.log.clone(), id));
+        self.by_log.insert((generation.log.clone(), number));
+        self.generations.insert(number, generation);
+        self.unsaved.insert(number);
+    }
+
     /// The generations of `log`, in the order in which they were found.
     pub(super) fn generations_of<'a>(
         &'a self,

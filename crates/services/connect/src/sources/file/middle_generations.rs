@@ -94,11 +94,8 @@ impl Catalog {
         suspects: &mut Suspects,
         now: Now,
     ) -> bool {
-        let left = self.generations_of(log).filter(|(_, it)| it.position.current_until.is_some());
-        let mut ids: Vec<_> = left.map(|(id, _)| id).collect();
-        let Some((&first, generation)) =
-            ids.first().and_then(|id| self.generations.get_key_value(id))
-        else {
+        let has_left = |(_, it): &(GenerationId, &Generation)| it.position.current_until.is_some();
+        let Some((_, generation)) = self.generations_of(log).find(has_left) else {
             return is_complete;
         };
         let seen = generation.position.current_until.unwrap_or(0).max(generation.position.since);
@@ -110,12 +107,15 @@ impl Catalog {
             for candidate in &candidates {
                 self.ignored.remove(&candidate.entry.stat.inode);
             }
+            let first_new = self.next_id;
             is_complete &= self.identify_each(&candidates, suspects, now);
+            self.reorder(log, first_new);
             gap = (!uncertain.is_empty()).then_some(Gap::Uncertain(uncertain));
         }
-        if !is_complete || self.needs_scan {
+        let mut ids: Vec<_> = self.generations_of(log).filter(has_left).map(|(id, _)| id).collect();
+        let Some(&first) = ids.first().filter(|_| is_complete && !self.needs_scan) else {
             return false;
-        }
+        };
 
         // The oldest rotated file keeps the gap, which is judged again for as long as that is in
         // sight.
@@ -148,6 +148,20 @@ impl Catalog {
             }
         }
         gap.is_none()
+    }
+
+    /// Numbers the generations from `first_new` on, and the newer ones that the scan has found
+    /// before them, by their age.
+    fn reorder(&mut self, log: &LogKey, first_new: GenerationId) {
+        let age = |it: &Generation| (it.is_current, it.position.stat.modified);
+        let Some(oldest) = self.generations.get(&first_new).map(age) else { return };
+        let newer = self.generations_of(log).filter(|(id, it)| {
+            let is_unopened = it.location.is_some() && !self.readers.contains_key(id);
+            is_unopened && (*id >= first_new || age(it) > oldest)
+        });
+        let mut newer: Vec<_> = newer.map(|(id, it)| (age(it), id)).collect();
+        newer.sort_unstable();
+        newer.into_iter().for_each(|(_, id)| self.renumber(id));
     }
 
     /// `None` if the log is not followed any more, or none of its files has moved.
