@@ -261,15 +261,19 @@ impl Extent {
         self.level >= Some(Level::Warn)
     }
 
+    fn announces_exception(&self) -> bool {
+        let header = self.first.to_ascii_lowercase();
+        self.level > Some(Level::Warn)
+            || header.ends_with(':')
+            || PROBLEM_WORDS.iter().any(|word| header.contains(word))
+    }
+
     /// Whether a trace directly below the header may be the program's own output to standard error,
     /// as that of `printStackTrace` is.
     fn may_be_printed(&self, origin: LineOrigin) -> bool {
-        let header = self.first.to_ascii_lowercase();
-        let announces =
-            header.ends_with(':') || PROBLEM_WORDS.iter().any(|word| header.contains(word));
         self.level.is_some()
             && !self.reports_problem()
-            && !announces
+            && !self.announces_exception()
             && origin != LineOrigin::Stdout
     }
 
@@ -304,7 +308,7 @@ impl Extent {
 
     fn after_header(&mut self, line: &str, role: TraceLine, origin: LineOrigin) -> Verdict {
         // Java and .NET qualify their classes. Their loggers add a trace at any level, while a bare
-        // `Error` after an `info` line is the output of `console.error`.
+        // `Error` after a line that announces none is the output of `console.error`.
         let is_qualified = self.pending == 0
             && line.split([':', ' ']).next().is_some_and(|class| class.contains('.'));
         // A prefix that is only a time may be the logger's own, before a padded column.
@@ -334,7 +338,9 @@ impl Extent {
                 self.before_exception = self.may_be_printed(origin).then_some(self.lines);
                 self.enter(Phase::Message, Verdict::Joins)
             }
-            TraceLine::Exception if self.reports_problem() => {
+            TraceLine::Exception
+                if self.reports_problem() && (self.pending > 0 || self.announces_exception()) =>
+            {
                 self.enter(Phase::Message, Verdict::Pending)
             }
             TraceLine::Exception => Verdict::Ends,
