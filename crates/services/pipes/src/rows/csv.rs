@@ -6,7 +6,7 @@ mod header_reading;
 use serde_json::{Map, Value};
 
 use super::column_types::{ColumnSamples, ColumnType};
-use super::fields::{Dialect, Fields, MARK, Split, is_line_break};
+use super::fields::{Dialect, Fields, MARK, Split, declared_separator, is_fence, is_line_break};
 use super::header::{Header, trimmed, unique_names};
 use super::input::Input;
 use super::lookahead::Lookahead;
@@ -66,11 +66,6 @@ impl Pending<'_> {
 /// Old Windows programs end a file with Ctrl-Z.
 fn is_blank(cell: &str) -> bool {
     matches!(cell.trim(), "" | "\u{1a}")
-}
-
-/// Whether `line` is Markdown's fence around a table that was copied from a page.
-fn is_fence(line: &[u8]) -> bool {
-    matches!(line.strip_prefix(b"```"), Some(b"" | b"csv" | b"tsv" | b"text"))
 }
 
 impl CsvParser {
@@ -168,7 +163,7 @@ impl CsvParser {
                 input.take(MARK.len());
             } else if self.names.is_empty() {
                 let length = input.line_length().or(is_complete.then(|| input.pending().len()))?;
-                let declared = separator::declared(&input.pending()[..length]);
+                let declared = declared_separator(&input.pending()[..length]);
                 let is_syntax = declared.is_some() || is_fence(&input.pending()[..length]);
                 if input.cursor.lines >= options.skip_lines && !is_syntax {
                     break;
@@ -210,9 +205,7 @@ impl CsvParser {
             }
             return Outcome::Skip;
         }
-        if separator::declared(text) == Some(row.dialect.separator)
-            || self.names.len() > 1 && is_fence(text)
-        {
+        if row.dialect.is_markup(text) {
             return Outcome::Skip;
         }
 

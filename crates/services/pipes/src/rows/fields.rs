@@ -60,7 +60,26 @@ pub(super) fn is_line_break(byte: u8) -> bool {
     matches!(byte, b'\r' | b'\n')
 }
 
+/// The separator that Excel's `sep=;` line names.
+pub(super) fn declared_separator(line: &[u8]) -> Option<u8> {
+    let line = line.strip_prefix(b"\"").and_then(|it| it.strip_suffix(b"\"")).unwrap_or(line);
+    let (word, rest) = line.split_at_checked(4)?;
+    let separator = *rest.first().filter(|it| it.is_ascii() && **it != b'"')?;
+    (word.eq_ignore_ascii_case(b"sep=") && rest.iter().all(|it| *it == separator))
+        .then_some(separator)
+}
+
+/// Whether `line` is Markdown's fence around a table that was copied from a page.
+pub(super) fn is_fence(line: &[u8]) -> bool {
+    matches!(line.strip_prefix(b"```"), Some(b"" | b"csv" | b"tsv" | b"text"))
+}
+
 impl Dialect {
+    /// Whether `line` is a fence, or the `sep=` line of a further table, instead of a row.
+    pub(super) fn is_markup(self, line: &[u8]) -> bool {
+        declared_separator(line) == Some(self.separator) || self.columns > 1 && is_fence(line)
+    }
+
     /// Whether exports with this separator usually quote nothing.
     pub(super) fn may_lack_quoting(self) -> bool {
         matches!(self.separator, b'\t' | b'|')

@@ -94,8 +94,9 @@ fn likelihood(
 
     let is_unnamed = !is_filled(&top[0]);
     let are_lower_unnamed = lower.iter().all(|row| !is_filled(&row[0]));
-    // `min` is a unit too.
-    let are_units = |row: &[String]| has_only_units(row) && !row.iter().all(|it| is_statistic(it));
+    // `min` is a unit too, and so is `t`, but below `max` it is more often a column.
+    let is_label = |cell: &String| is_statistic(cell) || cell.len() == 1 && has_statistics(top);
+    let are_units = |row: &[String]| has_only_units(row) && !row.iter().all(is_label);
     let has_units = matches!(lower, [row] if are_units(&row[start..]));
     let is_aggregate = lower.iter().any(|row| has_statistics(row)) || has_statistics(top);
     if is_unnamed && are_lower_unnamed && is_aggregate && !has_units {

@@ -44,10 +44,14 @@ impl<'a> Lookahead<'a> {
         }
     }
 
-    /// The rows that are not blank, each with its offset.
+    /// The rows that are neither blank nor markup, each with its offset.
     fn rows(self) -> impl Iterator<Item = (usize, Vec<String>)> {
         let rows = self.dialect.rows(self.bytes, self.options.bytes_max, self.state);
         rows.filter_map(move |(offset, mut fields)| {
+            if self.dialect.is_markup(&self.bytes[offset..offset + fields.length]) {
+                return None;
+            }
+
             // The last cell may be half of a number, but no number starts as a code does.
             let is_whole = fields.is_terminated || self.state.is_settled();
             if !is_whole && !fields.cells.last().is_some_and(|cell| is_code(cell)) {

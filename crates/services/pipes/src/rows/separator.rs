@@ -141,12 +141,3 @@ fn best(
     let separator = separators.next()?;
     Some(Detection { separator, rival: separators.next().filter(|_| most > 0) })
 }
-
-/// The separator that Excel's `sep=;` line names.
-pub(super) fn declared(line: &[u8]) -> Option<u8> {
-    let line = line.strip_prefix(b"\"").and_then(|it| it.strip_suffix(b"\"")).unwrap_or(line);
-    let (word, rest) = line.split_at_checked(4)?;
-    let separator = *rest.first().filter(|it| it.is_ascii() && **it != b'"')?;
-    (word.eq_ignore_ascii_case(b"sep=") && rest.iter().all(|it| *it == separator))
-        .then_some(separator)
-}

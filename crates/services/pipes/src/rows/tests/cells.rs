@@ -194,6 +194,9 @@ fn the_rows_of_a_header_are_not_data() {
     }
 
     assert_eq!(read(CSV, "```csv\nid,n\n1,2\n```\n"), [r#"{"id":"1","n":"2"}"#]);
+    for table in ["```csv\nid,n\n1,2\n1,2\n```\n", &"sep=;\nid;n\n1;2\n".repeat(2)] {
+        assert_eq!(read_with(&typed(), table.as_bytes()), [r#"{"id":1,"n":2}"#; 2]);
+    }
     let rows = read(CSV, "id,n\n1,2\nID, N\n3,4\nn,id,x\n6,5,a\n");
     assert_eq!(rows[1..], [r#"{"id":"3","n":"4"}"#, r#"{"n":"6","id":"5","x":"a"}"#]);
     let rows = read(CSV, ",In,,Out,\nday,min,max,min,max\nMo,1,2,3,4\n");

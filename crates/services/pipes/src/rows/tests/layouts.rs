@@ -82,6 +82,7 @@ fn the_levels_of_a_pandas_header_make_one_name() {
             "{'city':'Oslo','x p':1,'x q':2,'y p':3,'y q':4}",
         ),
         ("city,t,n\n,first,last\n", "Oslo,a,b\n", "{'city':'Oslo','t first':'a','n last':'b'}"),
+        (",min,max\n,t,t\ncity,,\n", "Oslo,1,2\n", "{'city':'Oslo','min t':1,'max t':2}"),
         (",T,T\nday,min,max\n", "Mo,1,2\n", "{'day':'Mo','T min':1,'T max':2}"),
     ] {
         let table = format!("{header}{row}{row}");
