@@ -242,6 +242,9 @@ fn opensearch_has_one_document_per_row_and_keeps_those_of_a_recreated_topic() {
         });
     };
     let url = format!("sink.url=http://{at}");
+    eventually("OpenSearch listens", || {
+        call(&at, "GET", "/", &Value::Null).map_err(|it| it.to_string())
+    });
 
     run("topic create stock -c cleanup.policy=compact", "");
     let rows = [("a", Some(1)), ("b", Some(2)), ("a", Some(3)), ("b", None), ("c", Some(4))];
