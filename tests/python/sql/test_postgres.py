@@ -73,6 +73,17 @@ class Postgres(unittest.TestCase):
         self.assertIn("userId|bigint", psql(r'\d "Web.Visits"'))
         self.assertEqual(psql("select 1; select name, owner from sales where id = 2"), '1\nn2|{"n":1}\n')
 
+    def test_catalog_queries_may_qualify_their_operators(self):
+        conditions = [
+            "relname operator(pg_catalog.=) 'sal' OPERATOR ( pg_catalog.|| ) 'es'",
+            "relname operator(pg_catalog.=) any (array['sales'])",
+            "relname operator(pg_catalog.~~*) 'SAL%' and relname operator(pg_catalog.!~~) 'x%'",
+        ]
+        text = "OPERATOR(pg_catalog.=)"
+        for condition in conditions:
+            query = f"select relname, '{text}' from pg_catalog.pg_class where {condition}"
+            self.assertEqual(self.psql(query), f"sales|{text}\n", condition)
+
     def test_psycopg_parameters_and_types_in_both_formats(self):
         query = """select id, amount::decimal(5, 2), at, at::date, tags, id > 2, null, at - %(at)s from sales
             where id > %(id)s and name <> %(name)s and amount < %(amount)s and at > %(at)s and at > %(text)s

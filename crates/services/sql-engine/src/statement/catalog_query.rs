@@ -56,7 +56,7 @@ const PRIVILEGE_EQUIVALENTS: &[(&str, &str)] = &[
 /// It has the names of functions instead of their IDs, no composite types and few settings.
 const EQUIVALENTS: &[(&str, &str)] = &[
     ("(typreceive != 0 OR typsend != 0)", "(typreceive != '-' OR typsend != '-')"),
-    ("typinput='pg_catalog.array_in'::regproc", "typinput='array_in'"),
+    ("'pg_catalog.array_in'::regproc", "'array_in'"),
     ("(SELECT c.relkind = 'c' FROM pg_catalog.pg_class c WHERE c.oid = t.typrelid)", "false"),
     ("pg_catalog.pg_settings WHERE name='max_index_keys'", "(SELECT '32' AS setting) s"),
     (
@@ -102,6 +102,8 @@ pub(super) fn is_named(tokens: &[TokenWithSpan]) -> bool {
 }
 
 pub(super) fn parse(source: &Source<'_>) -> Result<ast::Statement> {
+    let unqualified = with_plain_operators(source);
+    let source = &source.rewritten(&unqualified)?;
     let mut text = with_search_path(source);
     // The catalog lists every relation as a table, so this query sees only the materialized views.
     if text.contains(LISTS_MATERIALIZED_VIEWS) {
@@ -197,10 +199,44 @@ fn replace_to_regtype(expr: &mut ast::Expr) -> Result<()> {
     Ok(())
 }
 
+fn is_word(token: &TokenWithSpan, wanted: &str) -> bool {
+    matches!(&token.token, Token::Word(word) if word.value.eq_ignore_ascii_case(wanted))
+}
+
+/// Replaces `OPERATOR(pg_catalog.=)` with `=`, and likewise the other operators that JDBC and psql
+/// qualify. Arithmetic operators stay, because their plain forms have another precedence.
+fn with_plain_operators(source: &Source<'_>) -> String {
+    let (mut text, mut rest) = (String::new(), source.text);
+    for [keyword, open, schema, period, operator, close] in source.tokens.array_windows() {
+        let is_qualified = is_word(keyword, "operator")
+            && is_word(schema, "pg_catalog")
+            && [&open.token, &period.token, &close.token]
+                == [&Token::LParen, &Token::Period, &Token::RParen];
+        if !is_qualified {
+            continue;
+        }
+
+        let symbol = operator.token.to_string();
+        let plain = match symbol.as_str() {
+            "~~" => "LIKE",
+            "~~*" => "ILIKE",
+            "!~~" => "NOT LIKE",
+            "!~~*" => "NOT ILIKE",
+            same @ ("=" | "<>" | "<" | "<=" | ">" | ">=" | "||" | "~" | "~*" | "!~" | "!~*") => {
+                same
+            }
+            _ => continue,
+        };
+        let before = &rest[..rest.len() - source.text_from(keyword.span.start).len()];
+        text.extend([before, " ", plain, " "]);
+        rest = source.text_from(close.span.end);
+    }
+    text + rest
+}
+
 /// Replaces each `IN (SELECT …)` that splits `search_path` into its schemas with the only schema.
 /// Grafana sends such a subquery, which DataFusion cannot run.
 fn with_search_path(source: &Source<'_>) -> String {
-    let is_word = |token: &TokenWithSpan, wanted: &str| matches!(&token.token, Token::Word(word) if word.value.eq_ignore_ascii_case(wanted));
     let (mut text, mut rest, mut open) = (String::new(), source.text, Vec::new());
     for (index, token) in source.tokens.iter().enumerate() {
         let start = match token.token {

@@ -32,6 +32,12 @@ impl<'s> Source<'s> {
             .with_tokens_with_locations(self.tokens.clone())
     }
 
+    /// Tokenizes `text`, which is a rewritten form of this statement.
+    pub(super) fn rewritten<'t>(&self, text: &'t str) -> Result<Source<'t>> {
+        let source = split(text, self.semantics)?.pop();
+        source.ok_or_else(|| ErrorKind::Syntax.error("expected one query"))
+    }
+
     /// The text from the token at `location` to the end.
     pub(super) fn text_from(&self, location: Location) -> &'s str {
         let start = self.tokens.first().map_or(location, |first| first.span.start);
