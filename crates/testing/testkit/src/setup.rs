@@ -124,20 +124,21 @@ pub fn tests_directory() -> PathBuf {
     workspace().join("tests")
 }
 
-/// The `keld` binary: `KELD_BINARY` if set, or else the one next to the running test.
+/// The `keld` binary: `KELD_BINARY` if set, or else the one that was built with the running test.
 pub fn keld_binary() -> Result<PathBuf> {
     if let Some(path) = std::env::var_os("KELD_BINARY") {
         return Ok(path.into());
     }
+    built("keld")
+}
+
+/// The program at `path` in the output directory of the running test's Cargo profile.
+pub fn built(path: &str) -> Result<PathBuf> {
     let test = std::env::current_exe()?;
-    let path = test
-        .ancestors()
-        .skip(1)
-        .take(2)
-        .map(|folder| folder.join("keld"))
-        .find(|path| path.is_file())
-        .with_context(|| format!("no keld beside {}: run `cargo build`", test.display()))?;
-    Ok(path)
+    // Cargo puts a test below that directory, in `build/PACKAGE/HASH/out`.
+    let mut candidates = test.ancestors().skip(1).take(5).map(|folder| folder.join(path));
+    let found = candidates.find(|candidate| candidate.is_file());
+    found.with_context(|| format!("no {path} above {}: run `cargo build`", test.display()))
 }
 
 /// Jars of Apache Kafka 4.4.0: clients, tools, server.

@@ -10,15 +10,15 @@ const RUN_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Runs an example to its end and returns its standard output.
 fn run(node: &TestNode, example: &str, arguments: &[&str]) -> String {
-    let test = std::env::current_exe().expect("the test's path");
-    let target = test.ancestors().nth(2).expect("the target directory");
+    let program = keld_testkit::setup::built(&format!("examples/{example}"))
+        .expect("`cargo build -p keld-client --examples` builds it");
     let output = node.directory().join("example.txt");
-    let mut child = Command::new(target.join("examples").join(example))
+    let mut child = Command::new(program)
         .arg(node.bootstrap())
         .args(arguments)
         .stdout(File::create(&output).expect("a file"))
         .spawn()
-        .expect("`cargo build -p keld-client --examples` builds it");
+        .expect("it starts");
     let status = try_within(RUN_TIMEOUT, || child.try_wait().ok().flatten());
     // This fails if the example has exited.
     child.kill().ok();

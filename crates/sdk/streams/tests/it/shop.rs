@@ -9,15 +9,15 @@ use std::process::Command;
 fn the_shop_example_prints_its_reports() {
     let node = start_node();
     let folder = tempfile::tempdir().expect("a folder");
-    let tests = std::env::current_exe().expect("this test");
-    let example = tests.ancestors().nth(2).expect("the target's folder").join("examples/shop");
+    let example = keld_testkit::setup::built("examples/shop")
+        .expect("it is built by `cargo test` without `--test`, or `cargo build --example shop`");
     let board = folder.path().join("board.txt");
     let mut shop = Command::new(example)
         .arg(node.bootstrap())
         .env("TMPDIR", folder.path())
         .stdout(File::create(&board).expect("a file"))
         .spawn()
-        .expect("it is built by `cargo test` without `--test`, or `cargo build --example shop`");
+        .expect("it starts");
     // Carts count as abandoned only after a minute.
     let lines = ["Sales a minute\n  ", "Top searches\n  ", "\"] for \""];
     let shown = || fs::read_to_string(&board).unwrap_or_default();
