@@ -174,6 +174,8 @@ pub(super) fn check_complexity(tokens: &[TokenWithSpan], nesting_max: usize) -> 
             | Token::Number(..)
             | Token::SingleQuotedString(_)
             | Token::Placeholder(_) => {}
+            // `OPERATOR(pg_catalog.=)` has counted at its keyword, and `t.*` is no operator.
+            _ if *previous == Token::Period => {}
             _ => operators += 1,
         }
         if depth > nesting_max {
