@@ -9,51 +9,8 @@ use crate::random_values::{Schema, Shape};
 use crate::schemas::every_of_kafka;
 use crate::seeded_random::Seeded;
 
-/// The versions that `kafka-protocol` 0.18 cannot read, because they were missing or unstable in
-/// its schemas.
-const KNOWN_GAPS: &[&str] = &[
-    "AddRaftVoterRequest v1",
-    "AddRaftVoterResponse v1",
-    "ApiVersionsRequest v5",
-    "ApiVersionsResponse v5",
-    "BrokerHeartbeatRequest v2",
-    "BrokerHeartbeatResponse v2",
-    "DeleteGroupsRequest v3",
-    "DeleteGroupsResponse v3",
-    "DescribeLogDirsRequest v5",
-    "DescribeLogDirsResponse v5",
-    "DescribeShareGroupOffsetsRequest v1",
-    "DescribeShareGroupOffsetsResponse v1",
-    "InitProducerIdRequest v6",
-    "ListOffsetsRequest v11",
-    "ListOffsetsResponse v11",
-    "OffsetCommitRequest v10",
-    "OffsetFetchRequest v10",
-    "ReadShareGroupStateSummaryRequest v1",
-    "ReadShareGroupStateSummaryResponse v1",
-    "ShareAcknowledgeRequest v2",
-    "ShareAcknowledgeResponse v2",
-    "ShareFetchRequest v2",
-    "ShareFetchResponse v2",
-    "StreamsGroupDescribeRequest v0",
-    "StreamsGroupDescribeRequest v1",
-    "StreamsGroupDescribeResponse v0",
-    "StreamsGroupDescribeResponse v1",
-    "StreamsGroupHeartbeatRequest v0",
-    "StreamsGroupHeartbeatRequest v1",
-    "StreamsGroupHeartbeatResponse v0",
-    "StreamsGroupHeartbeatResponse v1",
-    "StreamsGroupTopologyDescriptionUpdateRequest v0",
-    "StreamsGroupTopologyDescriptionUpdateResponse v0",
-    "TxnOffsetCommitRequest v6",
-    "TxnOffsetCommitResponse v6",
-    "UnregisterControllerRequest v0",
-    "UnregisterControllerResponse v0",
-    "WriteShareGroupStateRequest v1",
-    "WriteShareGroupStateResponse v1",
-    "WriteTxnMarkersRequest v2",
-    "WriteTxnMarkersResponse v2",
-];
+/// The versions that `kafka-protocol` cannot read, because they are unstable in its schemas.
+const KNOWN_GAPS: &[&str] = &["InitProducerIdRequest v6"];
 
 fn theirs(message: &Message, version: i16, bytes: &Bytes) -> anyhow::Result<(Bytes, usize)> {
     let key = message.key.ok_or_else(|| anyhow::anyhow!("no key"))?;
