@@ -239,9 +239,15 @@ fn copy_time_zones(tree: &Tree) -> anyhow::Result<()> {
 
 fn copy_libraries(tree: &Tree, libraries: impl IntoIterator<Item = PathBuf>) -> anyhow::Result<()> {
     for library in libraries {
-        let to = library.strip_prefix("/").with_context(|| format!("{}", library.display()))?;
-        let bytes = fs::read(&library).with_context(|| format!("read {}", library.display()))?;
-        tree.file(&to.display().to_string(), &bytes, 0o755)?;
+        let path = library.display().to_string();
+        let bytes = fs::read(&library).with_context(|| format!("read {path}"))?;
+        // The image has no `ld.so.cache`, so its loader searches only the standard directories.
+        let name = library.file_name().unwrap_or_default().display();
+        let to = match path.starts_with("/lib") || path.starts_with("/usr/lib") {
+            true => path[1..].to_owned(),
+            false => format!("lib/{}-linux-gnu/{name}", std::env::consts::ARCH),
+        };
+        tree.file(&to, &bytes, 0o755)?;
     }
     Ok(())
 }
