@@ -27,12 +27,14 @@ use crate::testbed::Testbed;
 
 pub(super) const SCENARIO: Scenario = Scenario {
     id: "logs",
-    subjects: &[Subject::KeldFsync, Subject::Rsyslog],
+    subjects: &[Subject::KeldFsync],
     cases: &[
         ONE_FILE,
         Case {
             name: "10,000 files to a topic",
-            seconds: 20.0,
+            // rsyslog needs two descriptors per file, which can exceed the hard limit.
+            extra_subjects: &[],
+            seconds: 6.0,
             run: |testbed, subject| run(testbed, subject, 10_000),
             ..ONE_FILE
         },
@@ -42,7 +44,7 @@ pub(super) const SCENARIO: Scenario = Scenario {
 
 const ONE_FILE: Case = Case {
     name: "access log to a topic",
-    extra_subjects: &[],
+    extra_subjects: &[Subject::Rsyslog],
     metrics: &[LINES_PER_CPU, PEAK_RSS],
     headlines: 0,
     jit_seconds: 0,
