@@ -109,7 +109,9 @@ impl Positions {
         items: Vec<Item>,
         positions: Vec<Position>,
     ) -> Result<(), PipeError> {
-        let names: BTreeSet<&String> = items.iter().map(|item| &item.topic).collect();
+        // `collect` would sort one name per item.
+        let mut names = BTreeSet::new();
+        names.extend(items.iter().map(|item| &item.topic));
         let names: Vec<String> = names.into_iter().cloned().collect();
         let topics = ctx.writer.topics();
         tokio::select! {

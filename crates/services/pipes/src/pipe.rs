@@ -558,7 +558,8 @@ impl Pipe {
             PipeDirection::In { to, .. } if item.topic.is_empty() => to,
             _ => &item.topic,
         };
-        (topic.replace(CLASS, &class.name), topic.contains(CLASS))
+        let has_class = topic.contains(CLASS);
+        (if has_class { topic.replace(CLASS, &class.name) } else { topic.clone() }, has_class)
     }
 
     /// The type of the pipe's source or sink.

@@ -344,6 +344,7 @@ impl Decoder {
         events.retain(|event| !self.format.skips_part(event.part));
 
         lines.reader.preview(events.iter().map(|event| event.text.as_str()));
+        batch.items.reserve(events.len());
         for event in events {
             let (item, syntax) =
                 self.format.line_item(&mut lines.reader, &event, self.encoding, path, batch.now_ns);
