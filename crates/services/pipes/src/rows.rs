@@ -232,6 +232,11 @@ impl RowCheckpoint {
     pub fn start(mark_bytes: u64) -> Self {
         Self { cursor: Cursor { position: mark_bytes, ..Cursor::default() }, ..Self::default() }
     }
+
+    /// Whether the input is a table whose columns are known.
+    pub fn has_columns(&self) -> bool {
+        !self.header.cells.is_empty()
+    }
 }
 
 /// Whether more input may follow, which decides if a last row without a line break is complete.
@@ -288,6 +293,25 @@ impl RowReader {
             RowFormat::Json => Syntax::Json(JsonScanner::default()),
         };
         Self { options, input: Input::new(encoding, cursor), syntax, committed: cursor }
+    }
+
+    /// Whether the reader has yet to find a header that its options do not describe.
+    pub fn awaits_header(&self) -> bool {
+        let Syntax::Csv(parser) = &self.syntax else { return false };
+        let header = &parser.header;
+        let has_failed = header.is_missing || header.is_invalid || header.rival_separator.is_some();
+        header.cells.is_empty()
+            && !has_failed
+            && self.options.columns.is_empty()
+            && self.options.header_rows.is_none()
+    }
+
+    /// Offers the columns of the file that this input succeeds after a rotation. They apply if the
+    /// first row is no header. Call it while [`Self::awaits_header`] holds.
+    pub fn follow(&mut self, predecessor: &RowCheckpoint) {
+        if let Syntax::Csv(parser) = &mut self.syntax {
+            parser.predecessor = Some(predecessor.header.clone());
+        }
     }
 
     /// Appends the next bytes of the input.

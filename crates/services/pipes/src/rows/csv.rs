@@ -22,6 +22,8 @@ const STREAK_MIN: u8 = 100;
 #[derive(Debug)]
 pub(super) struct CsvParser {
     pub(super) header: Header,
+    /// The header of the file before a rotation.
+    pub(super) predecessor: Option<Header>,
     /// The unique field name of each column.
     pub(super) names: Vec<String>,
     pub(super) sums: ColumnSums,
@@ -73,7 +75,15 @@ impl CsvParser {
         let names = unique_names(&header.cells);
         let mut sums = ColumnSums::default();
         sums.is_partial = !names.is_empty();
-        Self { header, names, sums, samples: None, empty_line: None, notices: Notices::default() }
+        Self {
+            header,
+            predecessor: None,
+            names,
+            sums,
+            samples: None,
+            empty_line: None,
+            notices: Notices::default(),
+        }
     }
 
     /// How to split the next row, if the separator is known.
@@ -175,6 +185,9 @@ impl CsvParser {
             }
         }
 
+        if self.names.is_empty() {
+            self.continue_table(input, options, state)?;
+        }
         if let Some(dialect) = self.dialect(options) {
             return Some(dialect);
         }

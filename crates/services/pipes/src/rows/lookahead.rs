@@ -61,6 +61,10 @@ impl<'a> Lookahead<'a> {
         })
     }
 
+    pub(super) fn first_row(self) -> Option<Vec<String>> {
+        self.rows().next().map(|(_, cells)| cells)
+    }
+
     /// The next rows after the first, up to a repetition of `header`.
     pub(super) fn following(self, header: &Header) -> Vec<Vec<String>> {
         let rows = self.rows().skip(1).map(|(_, cells)| cells);

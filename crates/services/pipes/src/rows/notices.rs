@@ -36,6 +36,7 @@ pub(super) enum NoticeKind {
     IndexNames,
     RowNames,
     ChangedHeader,
+    FormerColumns,
     RepeatedName,
     MayBeHeader,
     MayBeData,
@@ -127,6 +128,10 @@ impl Notice {
             NoticeKind::ChangedHeader => {
                 "is a header with other columns, which apply from there on".to_owned()
             }
+            NoticeKind::FormerColumns => format!(
+                "is read as data, with the columns of the previous file: {one_header} if every \
+                 file has a header"
+            ),
             NoticeKind::RepeatedName => format!(
                 "equals the only column's name, and is read as data: {} to skip such rows",
                 pick("pass that name as --columns", "set source.columns to that name")

@@ -56,6 +56,11 @@ impl Cursor {
         self.rows.is_some()
     }
 
+    /// The state of a table whose columns are known.
+    pub(super) fn table(&self) -> Option<&RowCheckpoint> {
+        self.rows.as_ref().map(|it| &it.checkpoint).filter(|it| it.has_columns())
+    }
+
     /// The byte position after the last written text. A container's streams may be ahead of `end`.
     pub(super) fn reach(&self) -> u64 {
         self.events.reach()
@@ -309,6 +314,16 @@ impl Decoder {
         }
         lines.reader.set_modified(modified_ns);
         lines.framer.push(bytes, changed_at);
+    }
+
+    /// Offers the columns of the `predecessor` to a table that has no header yet.
+    pub(super) fn follow<'a>(&mut self, predecessor: impl FnOnce() -> Option<&'a RowCheckpoint>) {
+        if let Syntax::Rows(rows) = &mut self.syntax
+            && rows.reader.awaits_header()
+            && let Some(table) = predecessor()
+        {
+            rows.reader.follow(table);
+        }
     }
 
     /// Lets the reader of a table see other parts of `content`, which has `length` bytes.

@@ -318,6 +318,11 @@ impl Catalog {
         let Some(mut reader) = self.readers.remove(&id) else { return };
         let Some(generation) = self.generations.get(&id) else { return };
         let supply = generation.supply(&reader, batch.now);
+        reader.decoder.follow(|| {
+            let others = self.generations_of(&generation.log).rev();
+            let earlier = others.filter(|(other, _)| *other < id || generation.is_current);
+            earlier.take(PREDECESSORS_MAX).find_map(|(_, it)| it.position.cursor.table())
+        });
 
         let later = self
             .by_log

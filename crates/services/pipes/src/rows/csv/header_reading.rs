@@ -1,17 +1,50 @@
 //! The parser's steps for the rows that may belong to a header.
 
 use super::{CsvParser, Outcome, Pending};
-use crate::rows::header::{Repetition, check_title, fits_header, trimmed};
+use crate::rows::header::{Header, Repetition, check_title, fits_header, trimmed};
 use crate::rows::header_levels::{Levels, Likelihood};
-use crate::rows::header_rows::{Verdict, has_header_words, judge_first_row, judge_second_row};
+use crate::rows::header_rows::{
+    Verdict, has_header_words, judge_first_row, judge_second_row, judge_successor,
+};
+use crate::rows::input::Input;
+use crate::rows::lookahead::Lookahead;
 use crate::rows::notices::NoticeKind;
 use crate::rows::numerals::is_figure;
-use crate::rows::{InputState, RowError};
+use crate::rows::{InputState, RowError, RowOptions};
 
 /// How many rows below the names may belong to the header, unless the user gives their number.
 const LOWER_ROWS_MAX: u8 = 2;
 
 impl CsvParser {
+    /// Takes the predecessor's header if the first row is data, because a program that keeps its file
+    /// open writes no header after `copytruncate`. Returns `None` while more rows are about to arrive.
+    pub(super) fn continue_table(
+        &mut self,
+        input: &Input,
+        options: &RowOptions,
+        state: InputState,
+    ) -> Option<()> {
+        let Some(previous) = self.predecessor.clone().map(Self::new) else { return Some(()) };
+        let Some(dialect) = previous.dialect(options) else { return Some(()) };
+        let lookahead = Lookahead::new(input.pending(), dialect, options, state)?;
+        let Some(first) = lookahead.first_row() else { return Some(()) };
+
+        let ahead = lookahead.following(&previous.header);
+        match judge_successor(&previous.header, &first, &ahead) {
+            Verdict::Data => {}
+            Verdict::Unlikely => self.notices.add(NoticeKind::FormerColumns, input.line()),
+            verdict => {
+                if verdict == Verdict::Doubtful {
+                    self.notices.add(NoticeKind::ChangedHeader, input.line());
+                }
+                return Some(());
+            }
+        }
+        self.header = Header { rows_left: 0, writes: self.header.writes, ..previous.header };
+        self.names = previous.names;
+        Some(())
+    }
+
     pub(super) fn read_header(&mut self, row: &Pending<'_>) -> Outcome {
         let Pending { text, cells, options, .. } = *row;
         if self.header.is_missing && options.header_rows.is_none() {

@@ -87,3 +87,29 @@ fn a_checkpoint_of_release_5_resumes_at_the_next_row() {
     let expected = [r#"3 {"item":"name","weight":"count"}"#, r#"5 {"item":"desk","weight":"3"}"#];
     assert_eq!(Vec::from_iter(rows.map(|row| format!("{} {}", row.line, shown(&row)))), expected);
 }
+
+#[test]
+fn a_rotated_table_keeps_its_columns_unless_it_has_a_header() {
+    let (words, numbers) = ("user,act\nann,login\n", "id;n\na;1,5\nb;2,5\n");
+    for (former, next, expected, warns) in [
+        (words, "cy,login\ndi,out\n", "{'user':'cy','act':'login'}{'user':'di','act':'out'}", true),
+        (words, "Act,User\nlogin,cy\n", "{'Act':'login','User':'cy'}", false),
+        (words, "city,country\nRome,IT\n", "{'city':'Rome','country':'IT'}", true),
+        (words, "vara,vikt\nlamp,2\n", "{'vara':'lamp','vikt':2}", true),
+        (words, "a,b,c\nd,e,f\n", "{'a':'d','b':'e','c':'f'}", true),
+        (numbers, "c;3,5\n", "{'id':'c','n':'3,5'}", false),
+        (numbers, "c;\n", "{'id':'c','n':null}", true),
+        (numbers, "id;n\nc;3\n", "{'id':'c','n':3}", false),
+        (numbers, "vara;vikt\nc;3\n", "{'vara':'c','vikt':3}", true),
+    ] {
+        let mut predecessor = reader_of(&typed(), former);
+        drain(&mut predecessor, InputState::Closed);
+
+        let mut reader = reader_of(&typed(), next);
+        assert!(reader.awaits_header());
+        reader.follow(&predecessor.checkpoint());
+        let rows = drain(&mut reader, InputState::Closed);
+        assert_eq!(rows.concat().replace('"', "'"), expected);
+        assert_eq!(reader.take_warning().is_some(), warns, "{next}");
+    }
+}

@@ -72,3 +72,28 @@ fn the_last_row_of_a_large_export_decides_a_type_too() {
         assert!(source.records.iter().all(|it| it["id"].is_string()), "{name}");
     }
 }
+
+#[test]
+fn a_table_that_is_rotated_without_a_new_header_keeps_its_columns() {
+    let mut source = Source::new("logs/*.csv");
+    source.settings.push(("source.format", "csv"));
+    source.append("visits.csv", "user,act\nann,login\n");
+    source.run(3);
+
+    source.copy("visits.csv", "visits.csv.1");
+    source.overwrite("visits.csv", "");
+    source.run(3);
+    source.append("visits.csv", "bob,login\n");
+    source.run(3);
+
+    source.stop();
+    source.append("visits.csv", "cy,login\n");
+    source.rename("visits.csv.1", "visits.csv.2");
+    source.rename("visits.csv", "visits.csv.1");
+    source.append("visits.csv", "di,login\n");
+    source.run(10);
+
+    let rows = ["ann", "bob", "cy", "di"].map(|user| json!({ "user": user, "act": "login" }));
+    assert_eq!(source.records, rows);
+    assert_eq!(source.failure(), None);
+}
