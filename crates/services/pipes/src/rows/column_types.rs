@@ -50,6 +50,10 @@ pub(super) struct ColumnSample {
     /// The length of the shortest numeral, and of the shortest code with a leading zero.
     numeral_width: Option<usize>,
     code_width: Option<usize>,
+    /// The line of the first such code.
+    code_line: Option<u64>,
+    /// Whether a numeral has more than one character.
+    has_long_numeral: bool,
 }
 
 fn boolean(text: &str) -> Option<bool> {
@@ -75,7 +79,7 @@ impl ColumnSample {
     }
 
     /// Adds `cell` if it is a code, or a number in JSON's syntax without an exponent, as most are.
-    fn add_plain(&mut self, cell: &[u8], mark: DecimalMark) -> bool {
+    fn add_plain(&mut self, cell: &[u8], line: u64, mark: DecimalMark) -> bool {
         let narrowest = |width: Option<usize>| Some(width.unwrap_or(usize::MAX).min(cell.len()));
         let (unsigned, sign) = match cell.strip_prefix(b"-") {
             Some(unsigned) => (unsigned, Evidence::Sign),
@@ -86,9 +90,11 @@ impl ColumnSample {
         if let Some(shows) = plain_evidence(unsigned, point) {
             self.numerals += 1;
             self.numeral_width = narrowest(self.numeral_width);
+            self.has_long_numeral |= cell.len() > 1;
             self.shows = self.shows.max(shows).max(sign);
         } else if is_padded(cell) {
             self.code_width = narrowest(self.code_width);
+            self.code_line.get_or_insert(line);
         } else {
             return false;
         }
@@ -97,7 +103,7 @@ impl ColumnSample {
 
     /// Adds a cell of the row on `line`, unless it is a word that would make the column text.
     pub(super) fn try_add(&mut self, cell: &[u8], line: u64, mark: DecimalMark) -> bool {
-        if cell.is_empty() || self.is_settled() || self.add_plain(cell, mark) {
+        if cell.is_empty() || self.is_settled() || self.add_plain(cell, line, mark) {
             return true;
         }
         let Ok(cell) = std::str::from_utf8(cell) else { return false };
@@ -114,13 +120,14 @@ impl ColumnSample {
     /// Adds a cell of the row on `line`.
     pub(super) fn add(&mut self, cell: &str, line: u64, mark: DecimalMark) {
         let text = cell.trim();
-        if text.is_empty() || self.is_settled() || self.add_plain(text.as_bytes(), mark) {
+        if text.is_empty() || self.is_settled() || self.add_plain(text.as_bytes(), line, mark) {
             return;
         }
 
         if let Some(numeral) = Numeral::parse(text, mark) {
             self.numerals += 1;
             self.numeral_width = Some(self.numeral_width.unwrap_or(usize::MAX).min(text.len()));
+            self.has_long_numeral = true;
             self.doubtful += usize::from(numeral.needs == Evidence::Sign);
             self.shows = self.shows.max(numeral.shows);
             if numeral.needs > self.needs.0 {
@@ -150,9 +157,14 @@ impl ColumnSample {
         self.code_width.is_some_and(|code| self.numeral_width.is_none_or(|it| it >= code))
     }
 
+    /// The line of a code that makes the column text. Single digits stay numbers beside it.
+    fn deciding_code(&self) -> Option<u64> {
+        self.code_line.filter(|_| self.has_long_numeral || self.has_codes())
+    }
+
     pub(super) fn column_type(&self) -> ColumnType {
         match (self.words, self.numerals, self.booleans) {
-            _ if self.has_codes() => ColumnType::Text,
+            _ if self.deciding_code().is_some() => ColumnType::Text,
             (0, 0, 0) => ColumnType::Unknown,
             (0, 0, _) => ColumnType::Boolean,
             (0, _, 0) if self.needs.0 <= self.shows => ColumnType::Number(self.shows),
@@ -173,7 +185,8 @@ impl ColumnSample {
         let (needs, line) = self.needs;
         let problem =
             if needs == Evidence::Mark { ColumnProblem::Thousands } else { ColumnProblem::Text };
-        self.first_word.or((needs > self.shows).then_some((line, problem)))
+        let code = self.deciding_code().map(|line| (line, ColumnProblem::Text));
+        self.first_word.or(code).or((needs > self.shows).then_some((line, problem)))
     }
 }
 

@@ -71,6 +71,8 @@ pub(super) struct Survey {
 #[derive(Debug)]
 pub(super) enum Repetition {
     Same,
+    /// It differs in case, in a table of words, where it may as well be data.
+    OtherCase,
     /// It has these columns, of which some are new, missing or in another place.
     Changed(Vec<String>),
 }
@@ -116,7 +118,8 @@ impl Header {
         let (new, old) = (&names[..filled(&names)], &self.cells[..filled(&self.cells)]);
 
         if telling > 1 && new == old {
-            return Some(Repetition::Same);
+            let is_same = has_figures || cells.iter().zip(old).all(|(cell, it)| cell.trim() == it);
+            return Some(if is_same { Repetition::Same } else { Repetition::OtherCase });
         }
         let telling_min = if has_figures || new.starts_with(old) { 2 } else { 3 };
         let is_header = telling >= telling_min && matches.len() * 2 > new.len().min(old.len());

@@ -115,9 +115,11 @@ pub(super) fn names_statistics(row: &[String]) -> bool {
     has_statistics(row) && labels().count() > 1 && labels().all(|cell| is_statistic(cell))
 }
 
-/// Whether `text` is a word that says nothing about a missing number.
+/// Whether `text` is a word that says nothing about a missing number. Short codes such as `X` and
+/// `XS` are usual among the numbers of chromosomes and sizes.
 pub(super) fn is_unknown_word(text: &str) -> bool {
-    !is_blank(text) && !is_status(text) && !text.contains(char::is_numeric)
+    let is_code = text.len() <= 3 && text.bytes().all(|byte| byte.is_ascii_uppercase());
+    !is_code && !is_blank(text) && !is_status(text) && !text.contains(char::is_numeric)
 }
 
 /// Whether `row` may turn out to be a part of the header, judging by its words alone.

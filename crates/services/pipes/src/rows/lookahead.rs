@@ -195,6 +195,7 @@ impl<'a> Lookahead<'a> {
             is_in_header = match header.repetition(&cells, has_figures) {
                 Some(Repetition::Changed(_)) => break,
                 Some(Repetition::Same) => true,
+                Some(Repetition::OtherCase) => false,
                 None => is_in_header && has_figures && !cells.iter().any(|cell| is_figure(cell)),
             };
             let is_too_long = cells.iter().skip(columns.len()).any(|it| !it.trim().is_empty());

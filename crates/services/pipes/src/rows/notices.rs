@@ -38,6 +38,7 @@ pub(super) enum NoticeKind {
     ChangedHeader,
     FormerColumns,
     RepeatedName,
+    OtherCase,
     MayBeHeader,
     MayBeData,
     SkippedTotals,
@@ -136,6 +137,9 @@ impl Notice {
                 "equals the only column's name, and is read as data: {} to skip such rows",
                 pick("pass that name as --columns", "set source.columns to that name")
             ),
+            NoticeKind::OtherCase => "has the header's names in another case, and is read as \
+                data: remove it if it is a header"
+                .to_owned(),
             NoticeKind::MayBeHeader => format!(
                 "has a word above numbers, and is read as data: {} if it is a second header row",
                 pick("pass --header-rows 2", "set source.header.rows=2")

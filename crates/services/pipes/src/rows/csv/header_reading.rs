@@ -108,6 +108,10 @@ impl CsvParser {
                 return None;
             }
             Repetition::Same => {}
+            Repetition::OtherCase => {
+                self.notices.add(NoticeKind::OtherCase, row.line);
+                return None;
+            }
             Repetition::Changed(_) if !fits_header(row.text, row.cells) => return None,
             Repetition::Changed(names) => {
                 self.notices.add(NoticeKind::ChangedHeader, row.line);

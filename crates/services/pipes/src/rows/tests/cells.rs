@@ -134,6 +134,7 @@ fn the_column_decides_what_a_cell_means() {
         ("NaN NaN", "null null"),
         ("INF ERR", "'INF' 'ERR'"),
         ("10115 01067", "'10115' '01067'"),
+        ("02134 10115 1010", "'02134' '10115' '1010'"),
         ("12E3 1E+05 450", "'12E3' '1E+05' '450'"),
         ("+48 +49", "'+48' '+49'"),
         ("1,234 567", "'1,234' '567'"),
@@ -157,6 +158,7 @@ fn a_warning_names_the_cell_that_makes_numbers_text() {
         ("id,v\n1,1e400\n2,0x10\n3,2.5\n", "line 2 has a cell that is not a plain number"),
         ("id,v\n1,2\n2,0x10\n3,0x11\n4,0x12\n", "line 3 has a cell that is not a plain number"),
         ("id,v\n1,1e400\n", "line 2 has a cell that is not a plain number"),
+        ("id;x\n1;80\n2;007\n", "line 3 has a cell that is not a plain number"),
         ("id;x\n1;$9.5\n", "line 2 has a cell that is not a plain number"),
         ("id;x\n1;9\n2;9,5\n", "line 3 has a decimal comma"),
         ("id;x\n1;1,234\n", "line 2 has a mark that may separate thousands"),
@@ -219,6 +221,7 @@ fn data_is_never_taken_for_a_header() {
         "size,unit,n\nS,kg,\nM,g,2",
         "source,n\n(none),(not set)\nmail,2",
         "home,away\nRome,Oslo\naway,home",
+        "id,en\nname,Name\nID,EN",
         "word\napple\nword",
         "country,2023,2024\nDE,5,6",
         "0,1\n5,6",
@@ -237,6 +240,7 @@ fn a_doubtful_header_is_an_error_until_the_user_decides() {
         "Item,Stock\nname,count\nlamp,2\n",
         "key,value\nunit,kg\nport,9092\n",
         "a,b,c\nvara,vikt,pris\nlamp,2,3\n",
+        "id,en\nID,EN\nname,Name\n",
         "Order ID,Ship To\norder_id,ship_to\nA,Rome\n",
     ] {
         let rows = read(CSV, table);
@@ -263,6 +267,7 @@ fn the_only_word_of_a_long_column_is_an_error_in_its_first_row() {
     assert_eq!(rows[1..], [r#"{"a":"lamp","b":"2"}"#; 20]);
 
     assert_eq!(read(CSV, &format!("{table}desk,tung\n"))[0], r#"{"a":"vara","b":"vikt"}"#);
+    assert_eq!(read(CSV, &table.replace("vara,vikt", "AR,X"))[0], r#"{"a":"AR","b":"X"}"#);
 }
 
 #[test]
