@@ -387,7 +387,12 @@ impl LogReader {
                     false => self.layout.time(columns, &self.options.zone, now_ns),
                 };
                 event.ts_ns = time.unwrap_or(NO_TIME);
-                self.read_columns(columns, &mut event, time.is_some() || has_level)
+                let unresolved = self.layout.written_time(columns).filter(|_| time.is_none());
+                if let Some(text) = unresolved {
+                    event.attrs.insert("time".to_owned(), text.into());
+                }
+                let has_header = time.is_some() || unresolved.is_some() || has_level;
+                self.read_columns(columns, &mut event, has_header)
             }
         };
 

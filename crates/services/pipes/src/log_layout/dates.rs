@@ -85,6 +85,16 @@ impl LogZone {
         Ok(Self { zone: zone.ok_or_else(|| UnknownZone(text.to_owned()))?, previous_ns: None })
     }
 
+    /// Whether the abbreviation with these `offsets` can stand for this zone at `time_ns`.
+    fn is_called(&self, offsets: &[i16], time_ns: i64) -> bool {
+        let Ok(time) = Timestamp::from_nanosecond(time_ns.into()) else { return false };
+        let info = self.zone.to_offset_info(time);
+        // Berlin's summer time has an offset of `IST`, but another name.
+        let name = info.abbreviation();
+        (name.starts_with(['+', '-']) || zone_offsets(name) == offsets)
+            && offsets.iter().any(|minutes| i32::from(*minutes) * 60 == info.offset().seconds())
+    }
+
     /// Whether a time at the end of summer time is `later` and not `earlier`.
     fn is_second_pass(&self, earlier: Timestamp, later: Timestamp, now: Timestamp) -> bool {
         let previous = self.previous_ns.and_then(|ns| Timestamp::from_nanosecond(ns.into()).ok());
@@ -114,8 +124,8 @@ pub(super) fn offset(seconds: i64) -> Option<Offset> {
     Offset::from_seconds(i32::try_from(seconds).ok()?).ok()
 }
 
-/// The offsets in minutes for which a zone's abbreviation stands, the most common one first.
-pub(super) fn zone_offsets(name: &str) -> &'static [i16] {
+/// The offsets in minutes for which a zone's abbreviation can stand.
+pub(crate) fn zone_offsets(name: &str) -> &'static [i16] {
     match name {
         "UTC" | "GMT" | "WET" => &[0],
         "CET" | "MEZ" | "WEST" | "WAT" => &[60],
@@ -151,7 +161,8 @@ pub(super) fn zone_offsets(name: &str) -> &'static [i16] {
 }
 
 impl WrittenTime {
-    /// The time in nanoseconds since the epoch, for a line that is read at `now_ns`.
+    /// The time in nanoseconds since the epoch, for a line that is read at `now_ns`. Returns `None`
+    /// for an abbreviation with several meanings, unless `zone` is one of them.
     pub(crate) fn resolve(&self, zone: &LogZone, now_ns: i64, ruled_out: RuledOut) -> Option<i64> {
         if let (WrittenDate::Full(date), Some(offset), None) =
             (self.date, self.offset, self.later_offset)
@@ -161,17 +172,8 @@ impl WrittenTime {
         }
 
         if self.offset.is_none() && !self.possible_offsets.is_empty() {
-            let at = |offset: Option<Offset>| {
-                Self { offset, possible_offsets: &[], ..*self }.resolve(zone, now_ns, ruled_out)
-            };
-            let local = at(None);
-            let is_ahead =
-                |time: i64| SignedDuration::from_nanos(time.saturating_sub(now_ns)) > DISORDER;
-            let offsets =
-                self.possible_offsets.iter().map(|minutes| offset(i64::from(*minutes) * 60));
-            return offsets
-                .filter_map(at)
-                .min_by_key(|time| (Some(*time) != local, is_ahead(*time)));
+            let local = Self { possible_offsets: &[], ..*self }.resolve(zone, now_ns, ruled_out)?;
+            return zone.is_called(self.possible_offsets, local).then_some(local);
         }
 
         let now = Timestamp::from_nanosecond(now_ns.into()).ok()?;

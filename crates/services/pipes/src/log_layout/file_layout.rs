@@ -244,6 +244,11 @@ impl FileLayout {
         resolved.or(unix_ns).filter(|_| self.has_time(scan))
     }
 
+    /// The text of the time in the line's header.
+    pub(crate) fn written_time<'a>(&self, scan: &ColumnScan<'a>) -> Option<&'a str> {
+        scan.line.get(scan.time_span.clone()).filter(|_| self.has_time(scan))
+    }
+
     pub(crate) fn header<'a>(&self, scan: &ColumnScan<'a>) -> Header<'a> {
         let level = self.header_level(scan);
         let syslog = Header::of_syslog(scan).filter(|_| level.is_none_or(|it| it.index > 1));

@@ -205,13 +205,16 @@ fn with_date<'a>(text: &'a str, form: &str) -> Option<(WrittenTime, &'a str)> {
     cursor.0 = rest;
 
     let clock = cursor.clock(form)?;
-    let possible_offsets = cursor.possible_offsets();
+    let mut possible_offsets = cursor.possible_offsets();
     let mut offset = cursor.zone();
     if let WrittenDate::NoYear { month, day } = date
         && form == "b d"
         && let Some(year) = cursor.trailing_year()
     {
         date = WrittenDate::Full(Date::new(year, month, day).ok()?);
+        if possible_offsets.is_empty() {
+            possible_offsets = cursor.possible_offsets();
+        }
         offset = offset.or_else(|| cursor.zone());
     }
     let mut later = None;

@@ -5,7 +5,7 @@ use serde_json::{Map, Value};
 use crate::colours::without_colours;
 use crate::csv_conversion::inferred;
 use crate::log_layout::access::{AccessLine, AccessValue};
-use crate::log_layout::dates::LogZone;
+use crate::log_layout::dates::{LogZone, zone_offsets};
 use crate::log_layout::header::Header;
 use crate::log_layout::key_values::unquoted;
 use crate::log_layout::{levels, times};
@@ -94,7 +94,7 @@ pub(super) fn take_time(
     let found = usual().or_else(log4j);
     let found = found.or_else(|| OTHER_TIMES.iter().find_map(|path| take(fields, path, parse)));
     let found = found.or_else(|| values_named(fields, &["time", "timestamp"]).find_map(parse));
-    found.or(pair).or_else(|| {
+    found.or(pair.flatten()).or_else(|| {
         fields.iter().find_map(|(name, value)| {
             let name: String = letters(name).collect();
             TIME_ENDINGS.iter().any(|it| name.ends_with(it)).then(|| parse(value))?
@@ -113,13 +113,17 @@ pub(super) fn take_mongodb_time(
     })
 }
 
-/// The time in the fields `date` and `time`. Firewalls write its zone in a third field.
-fn date_and_time(fields: &Map<String, Value>, zone: &LogZone, now_ns: i64) -> Option<i64> {
+/// The time in the fields `date` and `time`. Firewalls write its zone in a third field. The inner
+/// value is `None` if that has an abbreviation whose meaning is unknown.
+fn date_and_time(fields: &Map<String, Value>, zone: &LogZone, now_ns: i64) -> Option<Option<i64>> {
     let text = |names: &'static [&'static str]| values_named(fields, names).find_map(Value::as_str);
     let local = format!("{} {}", text(&["date"])?, text(&["time"])?);
-    text(&["tz", "timezone"])
-        .and_then(|stated| times::of_field(&format!("{local} {stated}"), zone, now_ns))
-        .or_else(|| times::of_field(&local, zone, now_ns))
+    let stated = text(&["tz", "timezone"]);
+    let time = stated.and_then(|it| times::of_field(&format!("{local} {it}"), zone, now_ns));
+    if stated.is_some_and(|it| zone_offsets(it).len() > 1) {
+        return Some(time);
+    }
+    time.or_else(|| times::of_field(&local, zone, now_ns)).map(Some)
 }
 
 /// A field's name in a form that is the same for `log_level`, `logLevel` and `LOG-LEVEL`.

@@ -170,9 +170,6 @@ fn incomplete_times_follow_the_stated_rules() {
         (&["L 2025:06:24-11:00:00: a"], "2025-06-24T09:00"),
         (&["[01-May-2025 10:00:00 Asia/Tokyo] a"], "2025-05-01T01:00"),
         (&["2025-06-24 11:00:00 ACST a"], "2025-06-24T01:30"),
-        (&["2025-06-24 11:00:00 BST a"], "2025-06-24T10:00"),
-        (&["2025-06-24 06:00:00 CST a"], "2025-06-24T12:00"),
-        (&["2025-06-24 20:00:00 CST a"], "2025-06-24T12:00"),
         (&["2025-06-24 11:00:00 IST a"], "2025-06-24T09:00"),
         (&["01-Mai-2025 10:00:00 a"], "2025-05-01T08:00"),
         (&["déc. 24, 2024 10:00:00 AM a"], "2024-12-24T08:00"),
@@ -184,6 +181,32 @@ fn incomplete_times_follow_the_stated_rules() {
         let options = LogOptions { zone: LogZone::parse("+02:00").expect("a zone"), ..full() };
         assert_eq!(read_with(options, lines)[0]["ts"], format!("{expected}:00.000Z"), "{lines:?}");
     }
+}
+
+#[test]
+fn an_abbreviation_with_several_meanings_needs_its_zone() {
+    let read = |zone: &str, line: &str| {
+        let options = LogOptions { zone: LogZone::parse(zone).expect("a zone"), ..full() };
+        read_with(options, &[line]).remove(0)
+    };
+    for (zone, time, expected) in [
+        ("America/Chicago", "2025-01-24 11:00:00 CST", "2025-01-24T17:00"),
+        ("Asia/Shanghai", "2025-01-24 11:00:00 CST", "2025-01-24T03:00"),
+        ("Asia/Riyadh", "2025-01-24 11:00:00 AST", "2025-01-24T08:00"),
+        ("Europe/London", "2025-06-24 11:00:00 BST", "2025-06-24T10:00"),
+        ("Asia/Kolkata", "Tue Jun 24 11:00:00 2025 IST", "2025-06-24T05:30"),
+    ] {
+        let line = format!("{time} paid");
+        assert_eq!(read(zone, &line)["ts"], format!("{expected}:00.000Z"));
+
+        let (now, attrs) = ("2025-06-24T12:00:00.000Z", json!({ "time": time }));
+        let unknown = json!({ "ts": now, "level": "info", "msg": "paid", "attrs": attrs });
+        assert_eq!(read("Europe/Berlin", &line), unknown);
+        assert_eq!(read("UTC", &json!({ "time": time, "msg": "paid" }).to_string()), unknown);
+    }
+
+    let event = read("UTC", "date=2025-06-24 time=11:00:00 tz=CST");
+    assert_eq!(event["ts"], "2025-06-24T12:00:00.000Z");
 }
 
 #[test]
