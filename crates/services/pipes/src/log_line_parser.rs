@@ -3,6 +3,10 @@
 //! Recognizes syslog priorities, ISO 8601 timestamps, level words such as `ERROR:`, and JSON.
 //! Fields that are not found are `None`, and the text is always kept.
 
+use std::collections::BTreeMap;
+use std::fmt;
+
+use serde::de::{Deserializer as _, MapAccess, Visitor};
 use serde_json::{Map, Value};
 
 use crate::colours::without_colours;
@@ -62,26 +66,55 @@ impl Event {
 }
 
 pub(crate) fn json_object(text: &str) -> Option<Map<String, Value>> {
-    let mut fields: Map<String, Value> =
-        text.starts_with('{').then(|| serde_json::from_str(text).ok())??;
-
-    // A logger writes its level first, and repeats the key for an attribute of that name.
-    if let Some(own) = first_of_several_levels(text).filter(|it| fields.get("level") != Some(it))
-        && let Some(attribute) = fields.insert("level".to_owned(), own)
-    {
-        fields.entry("level_2").or_insert(attribute);
-    }
-    Some(fields)
+    let mut parser = text.starts_with('{').then(|| serde_json::Deserializer::from_str(text))?;
+    let fields = parser.deserialize_map(LogObject).ok()?;
+    parser.end().is_ok().then_some(fields)
 }
 
-fn first_of_several_levels(text: &str) -> Option<Value> {
-    const KEY: &str = "\"level\":";
-    let (before, after) = text.split_once(KEY).filter(|(_, after)| after.contains(KEY))?;
-    let (value, _) = after.split_once(',')?;
-    // This is JSON only if the key is not nested.
-    let mut start: Map<String, Value> =
-        serde_json::from_str(&format!("{before}{KEY}{value}}}")).ok()?;
-    start.shift_remove("level")
+/// The keys that a logger writes itself, and writes again for an attribute of the same name.
+const LOGGER_KEYS: [&str; 5] = ["level", "time", "ts", "msg", "message"];
+
+/// Reads a JSON object. Under each of [`LOGGER_KEYS`] it keeps the logger's value, and gives the
+/// attribute a suffix.
+struct LogObject;
+
+impl<'de> Visitor<'de> for LogObject {
+    type Value = Map<String, Value>;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<Self::Value, A::Error> {
+        let mut fields = Map::new();
+        let mut repeated = Vec::new();
+        while let Some((key, value)) = entries.next_entry::<String, Value>()? {
+            if LOGGER_KEYS.contains(&key.as_str()) && fields.contains_key(&key) {
+                repeated.push((key, value));
+            } else {
+                fields.insert(key, value);
+            }
+        }
+
+        let mut suffixes = BTreeMap::new();
+        for (key, mut value) in repeated {
+            // Most loggers write their keys first. Pino ends with its message, and zerolog with its
+            // time and message.
+            let is_last = match key.as_str() {
+                "msg" => fields.get("level").is_some_and(Value::is_number),
+                "time" => fields.contains_key("message") && !fields.contains_key("msg"),
+                other => other == "message",
+            };
+            let Some(own) = fields.get_mut(&key).filter(|own| **own != value) else { continue };
+            if is_last {
+                std::mem::swap(own, &mut value);
+            }
+            let suffix = suffixes.entry(key.clone()).or_insert(1_usize);
+            *suffix += 1;
+            fields.entry(format!("{key}_{suffix}")).or_insert(value);
+        }
+        Ok(fields)
+    }
 }
 
 /// Parses a leading syslog priority such as `<34>`, which is facility × 8 + severity (RFC 5424

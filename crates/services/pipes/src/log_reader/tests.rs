@@ -357,6 +357,25 @@ fn an_event_has_the_same_text_with_and_without_its_tree() {
 }
 
 #[test]
+fn an_attribute_does_not_replace_a_key_of_the_logger() {
+    for (line, message) in [
+        (r#"{"time":TIME,"level":"ERROR","msg":"low","time":1500000000,"msg":"x"}"#, "msg_2"),
+        (r#"{"level":50,"time":TIME,"time":1500000000,"msg":"x","msg":"low"}"#, "msg_2"),
+        (
+            r#"{"level":"error","time":1500000000,"message":"x","time":TIME,"message":"low"}"#,
+            "message_2",
+        ),
+    ] {
+        let line = line.replace("TIME", r#""2025-06-24T11:00:00Z""#);
+        let expected = json!({
+            "ts": "2025-06-24T11:00:00.000Z", "level": "error", "msg": "low",
+            "attrs": { "time_2": 1_500_000_000, message: "x" }
+        });
+        assert_eq!(read_with(full(), &[&line]), [expected]);
+    }
+}
+
+#[test]
 fn json_with_pythons_constants_keeps_its_fields() {
     let line = r#"{"msg": "NaN \" NaN", "ratio": NaN, "range": [-Infinity, -1, Infinity]}"#;
     assert_eq!(field("msg", &[line]), ["NaN \" NaN"]);
