@@ -16,6 +16,7 @@ use crate::log_layout::dates::{LogZone, RuledOut};
 use crate::log_layout::entry_start::with_whole_header;
 use crate::log_layout::file_layout::FileLayout;
 use crate::log_layout::invalid_json;
+use crate::log_layout::levels::is_everyday_word;
 use crate::log_layout::line_prefix::without_prefix;
 use crate::log_layout::line_scan::{ColumnScan, LineScan};
 use crate::log_layout::trace_lines::{TraceLine, has_trace};
@@ -303,10 +304,14 @@ impl LogReader {
         let output = without_prefix(text);
         let first = TraceLine::of_first(output);
         self.follows_trace = has_trace(output);
-        let is_warning = first == TraceLine::Warning;
+        // Node.js prints `Trace` for `console.trace`, which is neither a level nor an error.
+        let is_call_stack =
+            self.follows_trace && (output.starts_with("Trace: ") || output.starts_with("Trace\n"));
+        let is_notice = first == TraceLine::Warning || is_call_stack;
         let is_error = (self.follows_trace || is_unparsed) && first.starts_error();
-        if is_warning {
-            Level::Warn.name().clone_into(&mut event.level);
+        if is_notice {
+            let level = if is_call_stack { Level::Info } else { Level::Warn };
+            level.name().clone_into(&mut event.level);
             layout.has_level = true;
         } else if is_error || self.follows_trace && !layout.has_level {
             let level = Level::of_name(&event.level).unwrap_or(Level::Error).max(Level::Error);
@@ -315,7 +320,7 @@ impl LogReader {
 
         // A class such as `Error`, or a time in the exception's message, is no header.
         let is_trace = self.follows_trace && (is_error || !layout.syntax.is_event());
-        if (is_warning || is_trace) && output.len() == text.len() {
+        if (is_notice || is_trace) && output.len() == text.len() {
             let level = std::mem::take(&mut event.level);
             *event = Event { level, ..Event::of_text(text, NO_TIME) };
             *layout = LineLayout { syntax: LineSyntax::Trace, has_time: false, ..*layout };
@@ -398,7 +403,10 @@ impl LogReader {
 
         // Any client can make a server log `Failed password`, so such a word must not fill the
         // critical class. Text without a header is more often the output of a crash.
-        if !has_level && syntax.is_event() && self.options.extraction == Extraction::Full {
+        if !has_level
+            && self.options.extraction == Extraction::Full
+            && (syntax.is_event() || found.is_some_and(|it| is_everyday_word(rest, it.word)))
+        {
             level = level.min(Some(Level::Warn));
         }
         if let Some(level) = level.filter(|_| event.level.is_empty()) {

@@ -321,7 +321,9 @@ impl Extent {
             // Python reports a syntax error without a traceback, and without a function's name.
             TraceLine::PythonFrame if !line.contains(", in ") => Verdict::Ends,
             TraceLine::Indented | TraceLine::PythonFrame => self.like_previous(),
-            TraceLine::Traceback if self.reports_problem() && self.pending == 0 => {
+            TraceLine::Traceback
+                if self.reports_problem() && self.announces_exception() && self.pending == 0 =>
+            {
                 self.enter(Phase::Traceback, Verdict::Joins)
             }
             // `exc_info` is usual at the level `debug`, but not at `info`.

@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use super::columns::COLUMNS_MAX;
 use super::dates::{LogZone, RuledOut, WrittenDate};
 use super::header::Header;
-use super::levels::{self, Evidence, LevelColumn};
+use super::levels::{self, Evidence, LastLevel, LevelColumn};
 use super::line_scan::{ColumnScan, LineScan};
 use crate::log_level::Level;
 use crate::{ascii_runs, timestamps};
@@ -31,6 +31,8 @@ pub(crate) struct FileLayout {
     headers: u32,
     loggers: u32,
     levels: [LevelVotes; COLUMNS_MAX],
+    /// The levels that end their line, after a message of any length.
+    last_levels: LevelVotes,
     ruled_out: RuledOut,
 }
 
@@ -41,6 +43,17 @@ struct LevelVotes {
     /// Whether the column has had two levels. One that never changes may be a host or a thread.
     varies: bool,
     is_strong: bool,
+}
+
+impl LevelVotes {
+    fn add(&mut self, level: Level) {
+        self.lines += 1;
+        self.varies |= *self.first.get_or_insert(level) != level;
+    }
+
+    fn is_usual(&self, headers: u32) -> bool {
+        self.lines >= LINES_MIN && is_most(self.lines, headers)
+    }
 }
 
 /// The level of a line, with the word that gives it.
@@ -96,9 +109,11 @@ impl FileLayout {
         self.headers += 1;
         for candidate in &scan.levels {
             let Some(votes) = self.levels.get_mut(candidate.index) else { continue };
-            votes.lines += 1;
-            votes.varies |= *votes.first.get_or_insert(candidate.level) != candidate.level;
+            votes.add(candidate.level);
             votes.is_strong = candidate.evidence == Evidence::Strong;
+        }
+        if let Some(last) = LastLevel::of(scan.line) {
+            self.last_levels.add(last.level);
         }
         if !counts_loggers {
             return;
@@ -111,6 +126,7 @@ impl FileLayout {
     }
 
     fn halve(&mut self) {
+        self.last_levels.lines /= 2;
         let Self {
             lines, written_times, inner_times, unix_times, headers, loggers, levels, ..
         } = self;
@@ -134,9 +150,10 @@ impl FileLayout {
                 let word = pair.map(|(_, value)| value.trim_matches('"'));
                 word.and_then(|word| Some((levels::of_field(word)?, word)))
             }
-            LineScan::Columns(scan) => match self.level_column(scan) {
-                Some(it) if !self.is_in_message(scan, &it) => Some((it.level, it.word)),
-                Some(LevelColumn { level, word, .. }) if level > Level::Info => {
+            LineScan::Columns(scan) => match (self.last_level(scan), self.level_column(scan)) {
+                (Some(last), _) => Some((last.level, last.word)),
+                (_, Some(it)) if !self.is_in_message(scan, &it) => Some((it.level, it.word)),
+                (_, Some(LevelColumn { level, word, .. })) if level > Level::Info => {
                     return Some(LineLevel { level, word, is_guessed: true });
                 }
                 _ => None,
@@ -152,14 +169,35 @@ impl FileLayout {
         Some(LineLevel { level, word, is_guessed })
     }
 
-    /// Whether `level` is only a word of the message, in a file where most events have no level.
+    /// Whether `level` is only a word of the message.
     fn is_in_message(&self, scan: &ColumnScan<'_>, level: &LevelColumn<'_>) -> bool {
+        let is_plain = levels::is_plain_word(&scan.columns, level)
+            && (level.level < Level::Fatal || levels::is_everyday_word(scan.line, level.word));
         // `info` changes no class, while a later keyword in its place could.
-        level.level != Level::Info
-            && levels::continues_phrase(&scan.columns, level)
-            && self.has_time(scan)
-            && self.headers >= LINES_MIN
-            && self.levels.iter().map(|votes| votes.lines).sum::<u32>() * 2 < self.headers
+        if level.level == Level::Info
+            || !(is_plain || levels::continues_phrase(&scan.columns, level))
+            || !(self.has_time(scan) || levels::is_everyday_word(scan.line, level.word))
+        {
+            return false;
+        }
+
+        let with_level = self.levels.iter().map(|votes| votes.lines).sum::<u32>();
+        self.headers >= LINES_MIN && with_level * 2 < self.headers
+            || is_plain
+                && levels::opens_sentence(&scan.columns, level)
+                && !self.usual_level(scan).is_some_and(|(_, varies)| varies)
+    }
+
+    /// The level at the end of the line, if most lines have theirs there and in no earlier column.
+    fn last_level<'a>(&self, scan: &ColumnScan<'a>) -> Option<LastLevel<'a>> {
+        if !self.last_levels.is_usual(self.headers) || scan.is_continuation() {
+            return None;
+        }
+        let last = LastLevel::of(scan.line).filter(|it| it.is_marked || self.last_levels.varies)?;
+        let has_earlier = self.usual_level(scan).is_some_and(|(it, varies)| {
+            it.index + 1 < scan.columns.len() && (varies || it.evidence > Evidence::Weak)
+        });
+        (!has_earlier).then_some(last)
     }
 
     /// The line's possible level in the column where most lines have one, and whether that varies.
@@ -169,8 +207,7 @@ impl FileLayout {
             return None;
         }
         let voted = scan.levels.iter().filter_map(|it| Some((it, self.levels.get(it.index)?)));
-        let usual =
-            voted.filter(|(_, it)| it.lines >= LINES_MIN && is_most(it.lines, self.headers));
+        let usual = voted.filter(|(_, it)| it.is_usual(self.headers));
         let best =
             usual.max_by_key(|(it, votes)| (votes.is_strong, votes.varies, Reverse(it.index)));
         best.map(|(column, votes)| (*column, votes.varies))
@@ -208,7 +245,7 @@ impl FileLayout {
         let is_usual =
             |index| self.usual_level(scan).is_some_and(|(usual, _)| usual.index == index);
         self.level_column(scan)
-            .filter(|it| !self.is_in_message(scan, it))
+            .filter(|it| !self.is_in_message(scan, it) && self.last_level(scan).is_none())
             .filter(|it| it.evidence > Evidence::Weak || is_usual(it.index))
     }
 
@@ -252,13 +289,17 @@ impl FileLayout {
     pub(crate) fn header<'a>(&self, scan: &ColumnScan<'a>) -> Header<'a> {
         let level = self.header_level(scan);
         let syslog = Header::of_syslog(scan).filter(|_| level.is_none_or(|it| it.index > 1));
-        syslog.unwrap_or_else(|| {
+        let mut header = syslog.unwrap_or_else(|| {
             Header::of_columns(
                 scan,
                 self.time_end(scan),
                 level,
                 is_most(self.loggers, self.headers),
             )
-        })
+        });
+        if let Some(last) = self.last_level(scan) {
+            header.message = header.message.strip_suffix(last.suffix).unwrap_or(header.message);
+        }
+        header
     }
 }

@@ -65,6 +65,17 @@ impl<'a> Header<'a> {
         if after.is_empty() && count == super::columns::COLUMNS_MAX {
             return Self { message: scan.line, ..header };
         }
+        // A level that ends the line follows the message.
+        let is_message = |it: &Column<'_>| it.start > time_end && it.is_prose();
+        if let (Some(level), [words @ .., _]) = (level, inside)
+            && after.is_empty()
+            && words.len() == level.index
+            && level_column.is_some_and(|it| it.content() == level.word && !it.text.ends_with(':'))
+            && words.iter().any(is_message)
+        {
+            return Self::of_columns(scan, time_end, None, false);
+        }
+
         let mut is_closed = false;
         for (index, column) in inside.iter().enumerate().filter(|(_, it)| !it.is_separator()) {
             match level.filter(|level| level.index == index) {

@@ -112,7 +112,7 @@ fn is_inside_name(before: &str, word: &str, after: &str) -> bool {
 
 /// The possible levels among `columns`. `is_klog` says that the first column touches the time.
 pub(super) fn candidates<'a>(columns: &[Column<'a>], is_klog: bool) -> Vec<LevelColumn<'a>> {
-    let mut found = Vec::new();
+    let mut found: Vec<LevelColumn<'a>> = Vec::new();
     for (index, column) in columns.iter().enumerate() {
         let content = column.content();
         let Some((level, word, mut evidence)) =
@@ -122,6 +122,9 @@ pub(super) fn candidates<'a>(columns: &[Column<'a>], is_klog: bool) -> Vec<Level
         };
 
         let before = columns.get(..index).unwrap_or_default();
+        if column.is_prose() && found.first().is_some_and(|it| is_closed_debug(before, it)) {
+            break;
+        }
         let is_logcat = matches!(before, [pid, tid] if pid.is_number() && tid.is_number())
             && before.iter().all(|it| it.start > 0);
         let continues_sentence = before.last().is_some_and(Column::is_prose)
@@ -144,6 +147,41 @@ pub(super) fn candidates<'a>(columns: &[Column<'a>], is_klog: bool) -> Vec<Level
         }
     }
     found
+}
+
+/// Whether `first` is a `DEBUG` after which a delimiter in `before` has opened the message, as in
+/// `DEBUG - ERROR count is 0`.
+fn is_closed_debug(before: &[Column<'_>], first: &LevelColumn<'_>) -> bool {
+    let mut rest = before.iter().skip(first.index);
+    first.level == Level::Debug
+        && first.evidence == Evidence::Strong
+        && rest.any(|it| it.is_delimited || it.text.ends_with(':'))
+}
+
+/// A level in capitals that ends the first line of an event, as in `paid [INFO]`.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct LastLevel<'a> {
+    pub(super) level: Level,
+    pub(super) word: &'a str,
+    /// The level with the punctuation and the spaces around it.
+    pub(super) suffix: &'a str,
+    /// Whether more than a space sets it off.
+    pub(super) is_marked: bool,
+}
+
+impl<'a> LastLevel<'a> {
+    pub(super) fn of(event: &'a str) -> Option<Self> {
+        let line = event.lines().next()?;
+        let (text, _) = ascii_runs::split_end(line, |it| matches!(it, b' ' | b']' | b')'));
+        let (text, word) = ascii_runs::split_end(text, |it| it.is_ascii_uppercase());
+        let level = Level::of_label(word)?;
+
+        let text = text.strip_suffix(['[', '(']).unwrap_or(text);
+        let message = text.strip_suffix([' ', '\t', '|'])?.trim_end();
+        let message = message.strip_suffix(" -").or(message.strip_suffix(" |")).unwrap_or(message);
+        let suffix = line.get(message.len()..)?;
+        Some(Self { level, word, suffix, is_marked: suffix.trim_matches(' ') != word })
+    }
 }
 
 /// The level that a line shows by itself.
@@ -175,6 +213,27 @@ pub(super) fn continues_phrase(columns: &[Column<'_>], level: &LevelColumn<'_>) 
         && !previous.is_delimited
         && !previous.is_number()
         && previous.text.ends_with(char::is_alphanumeric)
+}
+
+/// Whether nothing but its place marks `level`, as in `error sending mail`.
+pub(super) fn is_plain_word(columns: &[Column<'_>], level: &LevelColumn<'_>) -> bool {
+    level.evidence == Evidence::Weak
+        && !is_capitals(level.word)
+        && columns.get(level.index).is_some_and(|it| it.text == level.word)
+}
+
+/// Whether `level` is written as the first word of a sentence, as in `Alert sent to Bob`.
+pub(super) fn opens_sentence(columns: &[Column<'_>], level: &LevelColumn<'_>) -> bool {
+    level.word.starts_with(char::is_uppercase)
+        && columns.get(level.index + 1).is_some_and(|it| it.text.starts_with(char::is_lowercase))
+}
+
+/// Whether `word` of `line` names the level `fatal`, but reports no problem by itself. `Critical
+/// section` does not, while `Critical error` does.
+pub(crate) fn is_everyday_word(line: &str, word: &str) -> bool {
+    ["alert", "critical", "emergency"].iter().any(|it| word.eq_ignore_ascii_case(it))
+        && !is_capitals(word)
+        && line.split_once(word).is_some_and(|(_, rest)| keyword(rest).is_none())
 }
 
 /// Whether the keyword `word` of `line` starts a label such as PHP's `Fatal error:`.

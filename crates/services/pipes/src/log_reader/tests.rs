@@ -437,6 +437,50 @@ fn in_a_log_without_levels_only_a_label_is_a_level() {
 }
 
 #[test]
+fn the_first_word_of_a_sentence_is_no_level() {
+    let other = "11:00:00 paid";
+    for text in ["Alert sent to Bob", "Critical section entered", "Error rate is 0%"] {
+        let line = format!("11:00:00 {text}");
+        let lower = line.to_lowercase();
+        for lines in [&[line.as_str()][..], &[line.as_str(); 3], &[lower.as_str(), other, other]] {
+            assert_eq!(field("level", lines)[0], "warn", "{lines:?}");
+        }
+        assert_eq!(field("msg", &[line.as_str(); 3]), [text; 3]);
+    }
+
+    assert_eq!(field("level", &["Alert sent to Bob"]), ["warn"]);
+    assert_eq!(field("level", &["11:00:00 Fatal error: no fuel"]), ["fatal"]);
+    assert_eq!(field("level", &["Critical error in pump"]), ["fatal"]);
+    let column = ["11:00:00 Critical no fuel", "11:00:00 Info paid", "11:00:00 Error no stock"];
+    assert_eq!(field("level", &column), ["fatal", "info", "error"]);
+}
+
+#[test]
+fn the_first_word_after_a_debug_header_is_no_level() {
+    for header in ["- shop - DEBUG -", "| DEBUG |", "DEBUG shop:"] {
+        let line = format!("11:00:00 {header} ERROR count is 0");
+        assert_eq!(field("level", &[&line]), ["debug"], "{line}");
+        assert_eq!(field("msg", &[&line]), ["ERROR count is 0"], "{line}");
+    }
+}
+
+#[test]
+fn a_level_may_follow_the_message() {
+    let long = "word ".repeat(200) + "end";
+    let messages = ["Alert sent to Bob", "ERROR count is 0", "-5 degrees", long.as_str()];
+    for form in [" [LEVEL]", " - LEVEL", " | LEVEL", " LEVEL"] {
+        let levels = ["INFO", "DEBUG", "WARNING", "ERROR"].map(|it| form.replace("LEVEL", it));
+        let lines = [0, 1, 2, 3].map(|at| format!("11:00:00 {}{}", messages[at], levels[at]));
+        let lines = lines.each_ref().map(String::as_str);
+        assert_eq!(field("level", &lines), ["info", "debug", "warn", "error"], "{form}");
+        assert_eq!(field("msg", &lines), messages, "{form}");
+    }
+
+    assert_eq!(field("msg", &["11:00:00 no stock [ERROR]"]), ["no stock [ERROR]"]);
+    assert_eq!(field("level", &["11:00:00 INFO check [ERROR]"; 3]), ["info"; 3]);
+}
+
+#[test]
 fn no_break_spaces_separate_columns() {
     for [.., line] in layouts().filter(|[.., line]| !line.contains(['{', '\t'])) {
         assert_eq!(read_with(full(), &[&line.replace(' ', "\u{a0}")]), read_with(full(), &[line]));
