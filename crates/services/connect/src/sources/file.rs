@@ -7,7 +7,7 @@
 //! | step | modules |
 //! |---|---|
 //! | find files | `scan`, `patterns`, `relatives`, `directories`, `rotated_names` |
-//! | find rotations that the pipe has not seen | `middle_generations`, `rotation_scheme` |
+//! | find rotations that the pipe has not seen | `middle_generations`, `rotation_scheme`, `retention` |
 //! | give each its generation | `candidate`, `identify`, `matching`, `moved_lines`, `fingerprint` |
 //! | keep positions | `catalog`, `position` |
 //! | read records | `reading`, `reader`, `content`, `decoder` |
@@ -30,6 +30,7 @@ mod reader;
 mod reading;
 mod record_format;
 mod relatives;
+mod retention;
 mod rotated_names;
 mod rotation_scheme;
 mod row_format;

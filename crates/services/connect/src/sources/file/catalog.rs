@@ -352,6 +352,7 @@ impl Catalog {
                 position.gone_ms = None;
                 (position.awaits_copy, position.went_unseen) = (false, false);
                 (position.is_continued, position.is_reported) = (false, false);
+                (position.newest_until, position.has_archive) = (None, false);
                 generation.problem = None;
                 if position.unread > 0 {
                     generation.progress = Progress::Unread;

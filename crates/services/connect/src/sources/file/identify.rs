@@ -303,6 +303,7 @@ impl Catalog {
             if !std::mem::replace(&mut generation.position.is_rotated, true) {
                 generation.position.at = Some(file.candidate.entry.path.display().to_string());
             }
+            generation.position.has_archive = true;
             self.unsaved.insert(id);
         }
         self.ignore(file.candidate, IgnoreReason::CopyOf(id));

@@ -156,6 +156,7 @@ impl Catalog {
                 || position.awaits_copy
                 || position.unread > 0
                 || position.went_unseen
+                || position.newest_until.is_some()
                 || self.has_just_gone(position)
                 || has_moved);
         is_rotation

@@ -57,6 +57,13 @@ pub(super) struct FilePosition {
     /// Whether the file went while the pipe was not looking, and so may have had more lines.
     #[serde(skip_serializing_if = "Not::not")]
     pub(super) went_unseen: bool,
+    /// Whether the file is deleted, and an archive that has not taken over yet has the generation.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub(super) has_archive: bool,
+    /// When the pipe last saw the file as the newest of its log, in nanoseconds. It is set if the
+    /// file then went while the pipe was not looking, until a loss is ruled out or accepted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) newest_until: Option<i64>,
     /// Whether the lines after the position have moved into another generation.
     #[serde(skip_serializing_if = "Not::not")]
     pub(super) is_continued: bool,

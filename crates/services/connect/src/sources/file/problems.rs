@@ -42,6 +42,16 @@ impl Catalog {
             && !self.readers.contains_key(&id)
     }
 
+    /// Describes what may be lost with the deleted generation `id`. An open file may yet be found
+    /// in its archive.
+    fn deletion_loss(&self, id: GenerationId) -> Option<String> {
+        let next = self.file_after_deletion(id).filter(|_| !self.readers.contains_key(&id))?;
+        Some(format!(
+            "the files before {next} were deleted while the pipe was not reading, and any unread \
+             lines in them are lost"
+        ))
+    }
+
     /// The generations that have lost their rest, or that a gap follows.
     pub(super) fn losses(&self, now: Now) -> impl Iterator<Item = (GenerationId, &Generation)> {
         // A rotation in progress leaves a gap for a moment.
@@ -49,7 +59,9 @@ impl Catalog {
         self.generations.iter().map(|(id, generation)| (*id, generation)).filter(
             move |(id, generation)| {
                 let position = &generation.position;
-                let has_gap = position.gap.is_some()
+                let follows_deletion =
+                    position.newest_until.is_some() && self.deletion_loss(*id).is_some();
+                let has_gap = (position.gap.is_some() || follows_deletion)
                     && (position.is_reported || now.monotonic >= generation.moved_at + delay);
                 (has_gap || self.has_lost_rest(*id, position, now))
                     && self.patterns.matches(&position.path)
@@ -68,6 +80,7 @@ impl Catalog {
             self.unsaved.insert(id);
             if is_accepted && position.gone_ms.is_some() {
                 (position.unread, position.went_unseen) = (0, false);
+                (position.newest_until, position.has_archive) = (None, false);
             }
             if is_accepted && position.gap.take().is_some() {
                 let log = log.clone();
@@ -101,6 +114,7 @@ impl Catalog {
         for (id, generation) in self.losses(now) {
             let position = &generation.position;
             losses.extend(self.has_lost_rest(id, position, now).then(|| describe_loss(position)));
+            losses.extend(self.deletion_loss(id));
             match &position.gap {
                 Some(Gap::Deleted(path)) => {
                     losses.push(format!("the lines of {path} are lost, because the file is gone"));

@@ -288,7 +288,10 @@ impl Catalog {
 
     fn close(&mut self, id: GenerationId, now: Monotonic) {
         self.readers.remove(&id);
-        if self.generations.get(&id).is_some_and(|it| it.location.is_none()) {
+        if let Some(generation) = self.generations.get_mut(&id).filter(|it| it.location.is_none()) {
+            if std::mem::take(&mut generation.position.has_archive) {
+                self.unsaved.insert(id);
+            }
             self.search_for(id, now);
         }
     }

@@ -67,6 +67,7 @@ impl Search<'_> {
                 && (is_searched && catalog.has_just_gone(position)
                     || position.unread > 0
                     || position.went_unseen
+                    || position.newest_until.is_some()
                     || !position.is_rotated && !new.is_empty());
             if is_missing {
                 history.missing.push(position);

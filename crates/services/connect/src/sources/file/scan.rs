@@ -86,7 +86,9 @@ impl Catalog {
                     now,
                 )
             };
-            if !is_settled {
+            if is_settled {
+                self.dismiss_deletions(&log);
+            } else {
                 self.searches.entry(log).or_insert(now.monotonic);
             }
         }
@@ -170,6 +172,9 @@ impl Catalog {
         if is_unseen {
             self.watched_since_ms = now.wall_ms;
         }
+        // An export is routinely replaced by the next one.
+        let may_lose_files = is_unseen && self.format.rows.is_none();
+        let newest = if may_lose_files { self.newest_generations() } else { Vec::new() };
 
         for generation in self.generations.values_mut().filter(|it| it.growth == Growth::Unscanned)
         {
@@ -246,6 +251,7 @@ impl Catalog {
             known.insert(entry.stat.inode);
             self.bind(id, &entry, is_named, now);
         }
+        self.note_deletions(newest);
         known
     }
 
@@ -253,8 +259,10 @@ impl Catalog {
     fn locate(&self, id: GenerationId, named: &mut HashMap<Inode, Entry>) -> Option<(Entry, bool)> {
         let generation = self.generations.get(&id)?;
         let position = &generation.position;
+        // Only the content can confirm a file that may have reused the inode.
         let is_own = |it: &Entry| {
-            it.stat.is_same_file(&position.stat) || it.path == Path::new(&position.path)
+            let has_path = it.path == Path::new(&position.path);
+            it.stat.is_same_file(&position.stat) || has_path && !position.is_blank()
         };
         if named.get(&position.stat.inode).is_some_and(is_own) {
             return named.remove(&position.stat.inode).map(|entry| (entry, true));

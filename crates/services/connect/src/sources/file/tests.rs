@@ -3,6 +3,7 @@
 mod failures;
 mod identity;
 mod moved_lines;
+mod retention;
 mod rotation;
 mod tables;
 mod unusual_names;
