@@ -74,8 +74,10 @@ impl Catalog {
         }
 
         let first_new = self.next_id;
+        let since = self.generations_of(log).map(|(_, it)| it.position.since).max();
         let is_complete = self.identify_each(&group, suspects, now);
         if group.iter().any(|it| it.role == Role::Rotated) {
+            self.drop_copied_files(log, first_new, since.unwrap_or(self.since));
             self.drop_late_archives(log, first_new);
         }
         is_complete
@@ -135,14 +137,34 @@ impl Catalog {
         })
     }
 
+    /// Drops the new files that no pattern matches, if they were copied with a log that has not
+    /// been rotated. Its copy is followed since a later time than `since`.
+    fn drop_copied_files(&mut self, log: &LogKey, first_new: GenerationId, since: i64) {
+        let known = || self.generations_of(log).filter(move |(id, _)| *id < first_new);
+        let is_copied = known().any(|(_, it)| it.is_current && it.position.since > since);
+        if !is_copied || known().any(|(_, it)| it.position.current_until.is_some()) {
+            return;
+        }
+        let copied = self.generations_of(log).filter(|(id, it)| *id >= first_new && !it.is_named);
+        for id in copied.map(|(id, _)| id).collect::<Vec<_>>() {
+            self.remove(id);
+        }
+    }
+
     /// Drops the new archives that no pattern matches and that are older than a known generation.
     /// They are from before the pipe, and only their compression is recent.
     fn drop_late_archives(&mut self, log: &LogKey, first_new: GenerationId) {
         let in_sight = || self.generations_of(log).filter(|(_, it)| it.location.is_some());
         let known = in_sight().filter(|(id, it)| *id < first_new && it.position.is_rotated);
+        // Indexes may count upwards, unless a plain file has a lower one than an archive.
+        let plain = in_sight().filter(|(_, it)| it.position.is_rotated && !it.position.is_archive);
+        let newest_plain = plain.map(|(_, it)| NameAge::of(name_of(it.position.real_path()))).max();
         let ages = known.filter_map(|(_, generation)| {
             let age = NameAge::of(name_of(generation.position.real_path()));
-            (!generation.position.is_archive || matches!(age, NameAge::Serial(_))).then_some(age)
+            let is_ordered = !generation.position.is_archive
+                || matches!(age, NameAge::Serial(_))
+                || newest_plain.as_ref().is_some_and(|it| *it > age);
+            is_ordered.then_some(age)
         });
         let Some(oldest) = ages.min() else { return };
 

@@ -193,3 +193,47 @@ fn the_positions_of_release_5_repeat_no_line() {
         assert_eq!([&position["end"], &position["head"]], [&json!(text.len()), &json!(256)]);
     }
 }
+
+#[test]
+fn the_files_from_before_the_pipe_are_not_read_in_a_copy_of_their_directory() {
+    for (directory, rotations) in [("logs", 0), ("copy", 0), ("logs", 1), ("logs", 3)] {
+        let mut source = Source::new("logs/*.log");
+        // The directives are `compress` and `delaycompress`.
+        let rotate = |source: &mut Source, kept: usize| {
+            for index in (2..=kept).rev() {
+                source.rename(&format!("a.log.{index}.gz"), &format!("a.log.{}.gz", index + 1));
+            }
+            if kept > 0 {
+                source.compress("a.log.1", "a.log.2.gz");
+            }
+            source.rename("a.log", "a.log.1");
+        };
+        for kept in 0..3 {
+            source.append("a.log", lines(900 + kept..=900 + kept));
+            rotate(&mut source, kept);
+        }
+        source.append("a.log", lines(1..=10));
+        source.run(3);
+        source.stop();
+        for number in 0..rotations {
+            rotate(&mut source, 3 + number);
+            source.append("a.log", lines(11 + number..=11 + number));
+        }
+
+        let listing = source.path("").read_dir().expect("listed");
+        let names = Vec::from_iter(listing.map(|it| it.expect("an entry").file_name()));
+        for name in names.iter().filter_map(|it| it.to_str()) {
+            source.copy(name, &format!("../copy/{name}"));
+        }
+        if directory == "logs" {
+            let root = source.root.path();
+            std::fs::remove_dir_all(root.join("logs")).expect("removed");
+            std::fs::rename(root.join("copy"), root.join("logs")).expect("renamed");
+        } else {
+            source.pattern = "copy/*.log";
+        }
+        let last = 11 + rotations;
+        source.append(&format!("../{directory}/a.log"), lines(last..=last));
+        source.expect(last, &format!("{directory}, {rotations} rotations"));
+    }
+}
