@@ -28,6 +28,9 @@ const REFILL_MS: i64 = 3000;
 /// This many equal lines with times are not written twice by chance.
 const TIMED_LINES: usize = 4;
 
+/// The same for lines without milliseconds that follow a changed line.
+const LATE_TIMED_LINES: usize = 16;
+
 /// A time of day or a Unix time. A group matches if it has milliseconds.
 static TIME: LazyLock<Regex> = LazyLock::new(|| {
     let pattern = r"(?-u)(?:[0-2][0-9]:[0-5][0-9]:[0-6][0-9]|\b[12][0-9]{9})([.,]?[0-9]{3})?";
@@ -41,11 +44,13 @@ struct LineScanner {
     first: u64,
     next: usize,
     limit: u64,
+    /// The limit once an overlap is found. An edit may have made the lines longer.
+    overlap_limit: u64,
 }
 
 impl LineScanner {
     fn new(first: u64, limit: u64) -> Self {
-        Self { chunk: Vec::new(), first, next: 0, limit }
+        Self { chunk: Vec::new(), first, next: 0, limit, overlap_limit: limit }
     }
 
     /// The next line and the byte position after it. A long line may lack its start.
@@ -76,6 +81,8 @@ impl LineScanner {
 struct Overlap {
     /// Whether the first of them is the first line that was scanned.
     is_at_start: bool,
+    /// Whether they follow other lines, and lack the generation's first line that is compared.
+    is_late: bool,
     /// The indexes of the first line and after the last one, among those of the generation.
     first: usize,
     next: usize,
@@ -94,6 +101,10 @@ impl Overlap {
     /// Whether a program is unlikely to have written these lines again. `known` is the number of
     /// the generation's lines that are compared.
     fn is_distinctive(&self, known: usize) -> bool {
+        if self.is_late {
+            return self.timed
+                >= if self.has_milliseconds { TIMED_LINES } else { LATE_TIMED_LINES };
+        }
         let is_suffix = self.is_complete && (self.is_at_start || self.lines == known);
         let is_exact = self.is_at_start && self.lines == self.next - self.first;
         self.timed >= TIMED_LINES
@@ -116,7 +127,7 @@ fn find_overlap(
     }
 
     let (mut run, mut found): (Option<Overlap>, Option<Overlap>) = (None, None);
-    let mut number = 0_u64;
+    let (mut number, mut changed) = (0_usize, 0_usize);
     while !sums.is_empty()
         && found.is_none_or(|it| it.next < sums.len())
         && let Some((line, end)) = scanner.read(content)?
@@ -124,22 +135,26 @@ fn find_overlap(
         number += 1;
         let sum = line_sum(line);
         let Some(&(first, is_unique)) = known.get(&sum) else {
-            run = None;
+            run = run.filter(|_| found.is_some());
+            changed += 1;
             continue;
         };
+        let time = TIME.captures(line).filter(|_| is_unique);
 
-        // Any lines may have been deleted. The first one may also be cut.
-        let continued = run.and_then(|run| {
+        // Any lines may have been deleted. A changed line takes the place of a known one.
+        let edits = std::mem::take(&mut changed);
+        let continued = run.filter(|_| edits == 0 || time.is_some()).and_then(|run| {
             let skipped = sums.get(run.next..)?.iter().position(|it| *it == sum)?;
-            Some(Overlap { next: run.next + skipped + 1, ..run })
+            (skipped >= edits).then_some(Overlap { next: run.next + skipped + 1, ..run })
         });
-        let may_start = number <= 2 || first == 0 || found.is_some();
+        // The first line may be cut. The lines above one that has moved down may be new.
+        let is_late = number > 2 && first > 0 && found.is_none();
+        let is_at_start = number == 1;
         let started =
-            Overlap { is_at_start: number == 1, first, next: first + 1, ..Overlap::default() };
-        run = continued.or(may_start.then_some(started));
+            Overlap { is_at_start, is_late, first, next: first + 1, ..Overlap::default() };
+        run = continued.or((!is_late || number <= first + 1).then_some(started));
         let Some(run) = &mut run else { continue };
 
-        let time = TIME.captures(line).filter(|_| is_unique);
         run.lines += 1;
         run.unique += usize::from(is_unique);
         run.timed += usize::from(time.is_some());
@@ -153,6 +168,7 @@ fn find_overlap(
         };
         if run.is_distinctive(sums.len()) || tail.is_some_and(|it| TIME.is_match(&it)) {
             found = Some(*run);
+            scanner.limit = scanner.overlap_limit;
         }
     }
     Ok(found)
@@ -233,7 +249,8 @@ impl Catalog {
             false if position.awaits_copy && !position.is_continued => size,
             false => 0,
         };
-        let (print, scanner) = (&position.print, LineScanner::new(0, limit.min(size)));
+        let print = &position.print;
+        let scanner = LineScanner { overlap_limit: size, ..LineScanner::new(0, limit.min(size)) };
         let Some(overlap) = find_overlap(&mut file.content, scanner, &print.lines, Some(print))?
         else {
             return Ok(0);
@@ -266,7 +283,9 @@ impl Catalog {
         let from = length.saturating_sub(compared.min(END_BYTES_MAX));
         let last = former.read(from, length)?;
 
-        let scanner = LineScanner::new(0, size.min(length.saturating_sub(1)));
+        let limit = size.min(length.saturating_sub(1));
+        let overlap_limit = if is_rotated { limit } else { size };
+        let scanner = LineScanner { overlap_limit, ..LineScanner::new(0, limit) };
         let sums = line_sums(&last, from > 0, usize::MAX);
         let is_proven = |it: &Overlap| !is_rotated || it.is_complete && it.timed >= TIMED_LINES;
         let overlap = find_overlap(&mut file.content, scanner, &sums, None)?;

@@ -96,3 +96,27 @@ fn lines_that_a_program_writes_again_after_a_truncation_are_read() {
         assert_eq!(source.records.len(), before.lines().count() + after.lines().count(), "{after}");
     }
 }
+
+#[test]
+fn a_log_with_edited_lines_repeats_none() {
+    for edited in [&[3][..], &[1, 2, 3], &[3, 100, 198]] {
+        for word in ["***", "shop.Cash", "a.longer.name"] {
+            for is_stopped in [false, true] {
+                let mut source = Source::new("logs/a.log");
+                source.append("a.log", lines(1..=200));
+                source.run(3);
+                if is_stopped {
+                    source.stop();
+                }
+
+                let line = |number: usize| match edited.contains(&number) {
+                    true => lines(number..=number).replace("shop.Cart", word),
+                    false => lines(number..=number),
+                };
+                source.replace("a.log", String::from_iter((1..=200).map(line)));
+                source.append("a.log", lines(201..=202));
+                source.expect(202, &format!("{edited:?}, {word}, stopped: {is_stopped}"));
+            }
+        }
+    }
+}
