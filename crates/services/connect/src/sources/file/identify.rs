@@ -4,7 +4,7 @@
 use std::collections::{BTreeSet, HashMap};
 use std::io;
 
-use keld_config::other_format;
+use keld_config::{InvalidText, other_format};
 
 use super::candidate::{Candidate, Role};
 use super::catalog::{Catalog, GenerationId, IgnoreReason, Ignored, LogKey, Now, Progress};
@@ -37,6 +37,12 @@ enum Outcome {
     Retry,
     /// The same, and the log's newer files wait for it.
     Wait,
+}
+
+/// Whether `start` has the magic bytes of a POSIX or GNU tar header.
+fn is_tar(start: &[u8]) -> bool {
+    let magic = slice(start, 257, 265);
+    magic.starts_with(b"ustar\0") || magic == b"ustar  \0"
 }
 
 /// Sorts a log's files from the oldest to the newest.
@@ -226,7 +232,8 @@ impl Catalog {
         }
         // One error replaces a dead letter for each line. Some of those lines would also be valid
         // text by chance, and become events.
-        if let Some(error) = other_format(&file.start, self.format.encoding) {
+        let tar = is_tar(&file.start).then_some(InvalidText::Other("a tar archive"));
+        if let Some(error) = tar.or_else(|| other_format(&file.start, self.format.encoding)) {
             let reason = format!("{error}: convert it, or leave it out of source.paths");
             return Err(failed(refusal(reason)));
         }

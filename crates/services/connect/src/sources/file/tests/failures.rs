@@ -46,12 +46,15 @@ fn a_refused_file_is_named_and_stops_no_other() {
     damaged[checksum] ^= 1;
     let cut = compressed("xz", text.as_bytes())[..20].to_vec();
     let bomb = compressed("zst", &vec![b'x'; 1 << 20]).repeat(65);
+    let tar = |magic: &str| format!("{:\0<257}{magic:\0<255}{}", "a.log", lines(1..=3));
 
     for (name, bytes, reason) in [
         ("a.log.1.gz", damaged, "is damaged"),
         ("a.log.1.xz", cut, "is incomplete"),
         ("a.log.1.zst", bomb, "source.gzip.ratio.max"),
         ("a.log.zip", b"PK\x03\x04\0\0".to_vec(), "a zip archive"),
+        ("a.log.tar", tar("ustar").into_bytes(), "a tar archive"),
+        ("a.log.tar.gz", compressed("gz", tar("ustar  ").as_bytes()), "a tar archive"),
     ] {
         let mut source = Source::new("logs/*.log*");
         source.append(name, bytes);
