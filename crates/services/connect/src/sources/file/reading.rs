@@ -33,7 +33,7 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 const BUFFERED_IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 const BLOCK_BYTES: u64 = 4096;
 
-/// How long a new file waits for the incomplete last line of its predecessor.
+/// How long a new file waits for the incomplete last line of its predecessor, or for its mirror.
 const SUCCESSOR_TIMEOUT: Duration = Duration::from_secs(7);
 
 /// How long a deleted file is still read, since the program that writes it may still have it open.
@@ -72,11 +72,19 @@ impl Catalog {
         let last = if generation.is_current { GenerationId::MAX } else { id };
         let earlier =
             self.by_log.range((generation.log.clone(), 0)..(generation.log.clone(), last));
+        let is_new = now < generation.moved_at + SUCCESSOR_TIMEOUT;
+        // `rsync` keeps the modification time, and brings a log before its rotated files.
+        let stat = generation.position.stat;
+        let is_mirror = stat.modified < stat.created && !generation.position.is_archive;
         earlier.rev().take(PREDECESSORS_MAX).any(|(_, other_id)| {
             let Some(other) = self.generations.get(other_id) else { return false };
+            let may_arrive = other.location.is_none() && other.position.current_until.is_some();
+            if is_new && is_mirror && may_arrive && *other_id != id {
+                return true;
+            }
             let has_lines = match other.progress {
                 Progress::Unread => true,
-                Progress::Incomplete => now < generation.moved_at + SUCCESSOR_TIMEOUT,
+                Progress::Incomplete => is_new,
                 Progress::Read => false,
             };
             has_lines

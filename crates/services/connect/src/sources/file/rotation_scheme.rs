@@ -14,16 +14,19 @@ const LOG: &str = "\0";
 /// A path with at least this many digits has a date or a time.
 const DATE_DIGITS: usize = 6;
 
-/// The parts of a name that change from one rotation to the next: numbers, months and IDs.
+/// The parts of a name that change from one rotation to the next: numbers, months, weekdays and
+/// IDs.
 static VARIABLE: LazyLock<Regex> = LazyLock::new(|| {
     let months = "jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec";
-    Regex::new(&format!("(?i-u)(?:[0-9a-f]{{8,}}|{months}|[0-9])+")).expect("a valid expression")
+    let weekdays = "(?:mon|tues?|wed(?:nes)?|thu(?:rs)?|fri|sat(?:ur)?|sun)(?:day)?";
+    let ids = "[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}|[0-9a-f]{8,}";
+    Regex::new(&format!("(?i-u)(?:{ids}|{months}|{weekdays}|[0-9])+")).expect("a valid expression")
 });
 
 /// How a file's path compares with a [`RotationScheme`]. A later variant is a closer fit.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Fit {
-    /// The name differs in a word, as `app-monday.log` does from `app-tuesday.log`.
+    /// The name differs in a word, as `app-blue.log` does from `app-green.log`.
     Similar,
     /// The path differs only in numbers, but another program may use it, as with `app2.log`.
     Ambiguous,

@@ -1,8 +1,9 @@
 //! Every line of a rotating log arrives once and in order.
 
 use std::os::unix::fs::{FileExt as _, symlink};
+use std::time::UNIX_EPOCH;
 
-use super::{Source, compressed, lines};
+use super::{START, STEP, Source, compressed, lines};
 
 #[test]
 fn an_empty_log_that_is_filled_and_compressed_between_two_scans_is_read_once() {
@@ -283,4 +284,24 @@ fn random_rotations_by_scripts_lose_and_repeat_nothing() {
         source.append("a.log", lines(last + 1..=last + 1));
         source.expect(last + 1, &format!("seed {seed}"));
     }
+}
+
+#[test]
+fn a_mirrored_log_waits_for_the_rest_of_its_predecessor() {
+    let mut source = Source::new("logs/*.log");
+    let mirror = |source: &mut Source, name: &str, text: String| {
+        let modified = UNIX_EPOCH + START + source.clock - STEP;
+        source.replace(name, text);
+        source.open(name).set_modified(modified).expect("set");
+        source.run(3);
+    };
+    mirror(&mut source, "a.log", lines(1..=10));
+    mirror(&mut source, "a.log", lines(21..=30));
+    mirror(&mut source, "a.log.1", lines(1..=20));
+    source.run(15);
+    assert_eq!(source.numbers(), Vec::from_iter(1..=30));
+
+    // The rotated file never comes.
+    mirror(&mut source, "a.log", lines(31..=40));
+    source.expect(40, "a mirror of only the log");
 }

@@ -35,6 +35,9 @@ fn the_middle_files_of_three_rotations_are_read_whatever_their_names() {
         "app.log.~1~ app.log.~2~ app.log.~3~",
         "app.log-Jan-30 app.log-Jan-31 app.log-Feb-01",
         "app.log.31Jan2027 app.log.01Feb2027 app.log.02Feb2027",
+        "app.log.Fri app.log.Sat app.log.Sun",
+        "app.log.f47ac10b-58cc-4372-a567-0e02b2c3d479 app.log.9b1deb4d-3b7d-4bad-9bdd-2b0d7b3dcb6d \
+         app.log.1b9d6bcd-bbfd-4b2d-9b5d-ab8dfbbd4bed",
         "app.log1799181723 app.log1799181730 app.log1799181741",
     ] {
         for method in ["rename", "rename of an empty log", "copytruncate"] {
@@ -73,6 +76,7 @@ fn the_middle_files_of_three_rotations_are_read_whatever_their_names() {
 fn a_file_that_may_be_another_programs_log_fails_the_pipe_until_the_user_decides() {
     for (rotated, other, pattern) in [
         ("app-monday.log", "app-tuesday.log", "logs/app.log,logs/app-tuesday.log"),
+        ("app-blue.log", "app-green.log", "logs/app.log"),
         ("app3.log", "app4.log", "logs/app.log"),
     ] {
         let mut source = stopped("logs/app.log", "app.log", false);
