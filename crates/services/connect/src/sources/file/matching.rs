@@ -20,6 +20,9 @@ const DISTINCTIVE_BYTES: u64 = 64 * 1024;
 /// A file that was modified this recently may be a copy in progress, in milliseconds.
 const COPYING_MS: i64 = 2000;
 
+/// A program creates its logs within this time, in nanoseconds.
+const STARTUP_NS: i64 = 1_000_000_000;
+
 /// For how long a rotation may still bring the file of a missing generation, in milliseconds.
 const JUST_GONE_MS: i64 = 60_000;
 
@@ -100,6 +103,15 @@ fn agree(left: &mut Content, right: &mut Content, length: u64, is_table: bool) -
         }
     }
     Ok(true)
+}
+
+/// Whether two files were created together and then both written, as `error.log` and `combined.log`
+/// are. A copy is created after its content was written, and is complete soon after its creation.
+fn are_written_together(left: &Stat, right: &Stat) -> bool {
+    let both_written = left.modified.min(right.modified) - left.created.max(right.created);
+    left.created != 0
+        && (left.created - right.created).abs() < STARTUP_NS
+        && both_written > if left.size == right.size { 0 } else { STARTUP_NS }
 }
 
 impl Catalog {
@@ -301,6 +313,17 @@ impl Catalog {
         }
 
         let Some((length, other_length)) = lengths else { return Ok(None) };
+        let is_other_log = file.candidate.role == Role::Named
+            && generation.is_named
+            && file.candidate.log != generation.log
+            && directory_of(&file.candidate.path) == directory_of(&position.path)
+            && !is_copying
+            && !extends(original, &file.name)
+            && !file.content.is_archive()
+            && !other.is_archive();
+        if is_other_log && are_written_together(&file.content.stat, &other.stat) {
+            return Ok(None);
+        }
         let shared = length.min(other_length);
         let (is_distinctive, has_left) = (file.is_distinctive(shared), has_left(file, shared));
         let is_older = file.content.stat.modified < other.stat.modified;

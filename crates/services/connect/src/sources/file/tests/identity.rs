@@ -237,3 +237,30 @@ fn the_files_from_before_the_pipe_are_not_read_in_a_copy_of_their_directory() {
         source.expect(last, &format!("{directory}, {rotations} rotations"));
     }
 }
+
+#[test]
+fn two_logs_that_get_the_same_lines_are_both_read_and_a_copy_is_not() {
+    for is_running in [false, true] {
+        let mut source = Source::new("logs/*.log");
+        let names = ["error.log", "combined.log"];
+        for name in names {
+            source.append(name, "");
+        }
+        source.run(if is_running { 3 } else { 0 });
+        for number in 1..=8 {
+            for name in names {
+                source.append(name, lines(number..=number));
+            }
+        }
+        source.copy("error.log", "saved.log");
+        source.run(5);
+        source.append("combined.log", lines(9..=9));
+        source.run(5);
+
+        let count = |name: &str| {
+            let files = source.records.iter().filter_map(|it| it["attrs"]["file"].as_str());
+            files.filter(|it| it.ends_with(name)).count()
+        };
+        assert_eq!(["error.log", "combined.log", "saved.log"].map(count), [8, 9, 0]);
+    }
+}
