@@ -6,7 +6,6 @@
 
 use std::collections::BTreeSet;
 
-use super::header::Header;
 use super::numerals::{infinity, is_figure, is_formula_error, is_placeholder};
 
 /// Units of measurement, in lower case.
@@ -283,17 +282,22 @@ pub(super) fn judge_first_row(header: &[String], ahead: &[Vec<String>]) -> Verdi
     }
 }
 
-/// Judges `row`, which is above the rows `ahead` and starts the file that succeeds the table of
-/// `header`. Returns [`Verdict::Names`] if it has that table's names, and [`Verdict::Doubtful`] if
-/// it starts another table.
-pub(super) fn judge_successor(header: &Header, row: &[String], ahead: &[Vec<String>]) -> Verdict {
+/// Judges `row`, which is above the rows `ahead` and starts the file that succeeds a table with the
+/// header `old`. Returns [`Verdict::Names`] if it has that table's names, and
+/// [`Verdict::Doubtful`] if it starts another table.
+pub(super) fn judge_successor(
+    old: &[String],
+    had_figures: bool,
+    row: &[String],
+    ahead: &[Vec<String>],
+) -> Verdict {
     let cells = || row.iter().map(|cell| cell.trim());
-    let known: BTreeSet<String> = header.cells.iter().map(|name| name.to_lowercase()).collect();
+    let known: BTreeSet<String> = old.iter().map(|name| name.to_lowercase()).collect();
     let shared = cells().filter(|it| !it.is_empty() && known.contains(&it.to_lowercase())).count();
-    if header.has_row(row) || shared * 2 >= row.len().min(header.cells.len()) {
+    if shared * 2 >= row.len().min(old.len()) {
         return Verdict::Names;
     }
-    if row.len() != header.cells.len() {
+    if row.len() != old.len() {
         return Verdict::Doubtful;
     }
     if cells().any(is_figure) {
@@ -301,8 +305,7 @@ pub(super) fn judge_successor(header: &Header, row: &[String], ahead: &[Vec<Stri
     }
 
     let has_gap = cells().skip(1).any(|it| it.is_empty() || is_status(it));
-    let has_figures = header.survey.as_ref().is_some_and(|it| it.has_figures)
-        || (0..row.len()).any(|index| figure_of(ahead, index).is_some());
+    let has_figures = had_figures || (0..row.len()).any(|index| figure_of(ahead, index).is_some());
     let names = cells().filter(|it| has_word(NAME_WORDS, it)).count();
     let is_header = has_figures && !has_gap || (names + shared) * 2 > row.len();
     if is_header { Verdict::Doubtful } else { Verdict::Unlikely }

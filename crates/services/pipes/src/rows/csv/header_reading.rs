@@ -29,8 +29,13 @@ impl CsvParser {
         let lookahead = Lookahead::new(input.pending(), dialect, options, state)?;
         let Some(first) = lookahead.first_row() else { return Some(()) };
 
-        let ahead = lookahead.following(&previous.header);
-        match judge_successor(&previous.header, &first, &ahead) {
+        let old = &previous.header;
+        let had_figures = old.survey.as_ref().is_some_and(|it| it.has_figures);
+        let verdict = match old.has_row(&first) {
+            true => Verdict::Names,
+            false => judge_successor(&old.cells, had_figures, &first, &lookahead.following(old)),
+        };
+        match verdict {
             Verdict::Data => {}
             Verdict::Unlikely => self.notices.add(NoticeKind::FormerColumns, input.line()),
             verdict => {
