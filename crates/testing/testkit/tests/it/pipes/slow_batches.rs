@@ -1,7 +1,7 @@
 //! A pipe stays in its consumer group while it transforms a batch.
 
 use super::mysql_fixture::eventually;
-use super::{await_status, create, node, try_read};
+use super::{await_status, node, try_read};
 use crate::transactions::commands::keld;
 
 const RECORDS: usize = 1000;
@@ -20,7 +20,10 @@ fn a_batch_may_outlast_the_session_timeout() {
     let steps: Vec<String> = (1..=STEPS).map(|it| format!("step.{it}=mask .a '[éx*]'")).collect();
     let mut settings = vec!["from=in", "to=out", "sink.batch=1000"];
     settings.extend(steps.iter().map(String::as_str));
-    create(&node, "slow", &settings);
+    // Every mask after the first changes nothing, which is a warning.
+    let mut create = vec!["pipe", "create", "slow", "--no-strict"];
+    create.extend(settings.into_iter().flat_map(|setting| ["-c", setting]));
+    keld(&node, &create, "").expect("created");
 
     eventually("the batch is committed", || {
         let count = try_read(&node, "out", "%o\n")?.len();
