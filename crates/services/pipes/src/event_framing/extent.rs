@@ -25,7 +25,7 @@ use crate::log_layout::entry_start::{EntryStart, has_leading_header, java_level}
 use crate::log_layout::trace_lines::TraceLine;
 use crate::log_level::Level;
 
-/// How many lines of a message may stand between two parts of a trace.
+/// The maximum number of message lines between two parts of a trace.
 const PENDING_LINES_MAX: usize = 64;
 
 /// Words with which a logger's message announces the exception that it adds.

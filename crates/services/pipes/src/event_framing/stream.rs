@@ -28,7 +28,7 @@ const SPLIT_BYTES: usize = 16 << 10;
 /// How far a part of an oversized line may exceed the size limit to end with a whole character.
 const OVERRUN_BYTES_MAX: usize = 4 * SPLIT_BYTES;
 
-/// How many lines with other prefixes may stand between two lines of an event.
+/// The maximum number of lines with other prefixes between two lines of an event.
 const OTHER_LINES_MAX: usize = 256;
 
 /// How many writers' events may overlap in a file with prefixes. Each needs a place in the position.

@@ -47,7 +47,7 @@ impl Catalog {
         let next = &later().next()?.position;
 
         // A file that existed at that time is the direct successor. The archive of an empty log
-        // cannot be told from a later one, and an empty log alone is no sign of retention.
+        // looks the same as a later one, and an empty log alone does not indicate retention.
         let has_successor = later().any(|it| (1..=seen).contains(&it.position.stat.created));
         let may_be_archived = position.is_blank() && next.is_archive;
         (!has_successor && !may_be_archived).then(|| next.real_path())

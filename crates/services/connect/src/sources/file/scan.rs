@@ -297,7 +297,7 @@ impl Catalog {
         Some(content)
     }
 
-    /// Whether the changed file `entry` still has the generation `id`. If that cannot be told, the
+    /// Whether the changed file `entry` still has the generation `id`. If that is unknown, the
     /// generation's reader finds the reason.
     fn confirm(&mut self, id: GenerationId, entry: &Entry) -> bool {
         let content = self.open_generation(id, Some(&entry.path));

@@ -1,4 +1,4 @@
-//! Which files have the same content, and which only look alike.
+//! Tests the distinction between copies of a file and different files with similar content.
 
 use std::os::unix::fs::MetadataExt as _;
 
