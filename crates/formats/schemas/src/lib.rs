@@ -26,6 +26,7 @@ mod type_tree;
 mod typed_value;
 mod types_header;
 pub mod unchanged_toast;
+mod unlikely_time;
 
 pub use compatibility::{Direction, Finding, Incompatibility, Level, Policy, Rule, check};
 pub use confluent_payload::message_indexes;
@@ -46,6 +47,7 @@ pub use type_tree::{
 };
 pub use typed_value::{Branch, Entries, FieldFilter, TypedValue};
 pub use types_header::TypesHeader;
+pub use unlikely_time::UnlikelyTime;
 
 use avro::AvroSchema;
 use json_schema::JsonSchema;

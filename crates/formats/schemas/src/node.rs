@@ -12,13 +12,6 @@ use crate::typed_value::TIMESTAMP_SECONDS;
 use crate::{BinaryForm, Leaf, LogicalType, SchemaId, Segment, TimeUnit, TypeTree, decimal};
 
 const SECOND_NS: i128 = 1_000_000_000;
-const DAY_NS: i128 = 86_400 * SECOND_NS;
-
-/// 9999-12-31, in days since the epoch.
-const LAST_DAY: i128 = 2_932_896;
-
-/// September 2001 in Unix seconds. A larger count that gives a time in 1970 likely has a coarser unit.
-const RECENT_SECONDS_MIN: i64 = 1_000_000_000;
 
 /// A key, a value or a part of one, with its types.
 #[derive(Clone, Copy, Debug)]
@@ -328,13 +321,7 @@ fn rewrite(value: &mut Value, types: &TypeTree, scope: Readable) -> TypeTree {
 impl TimeValue {
     /// Whether `count` of the unit of `of` is so unlikely a time that it seems to have another unit.
     pub fn is_unlikely(of: LogicalType, count: i64) -> bool {
-        let nanos = i128::from(count) * i128::from(of.unit_ns());
-        let days = nanos / DAY_NS;
-        match of {
-            // PostgreSQL has 24:00:00.
-            LogicalType::Time(_) => !(0..=DAY_NS).contains(&nanos),
-            _ => days > LAST_DAY || (days < 365 && count >= RECENT_SECONDS_MIN),
-        }
+        crate::UnlikelyTime::check(of, count).is_err()
     }
 
     /// Parses a time of day, or a date with an optional time. Seconds and the zone are optional.
