@@ -35,6 +35,13 @@ pub(crate) struct CapturedTable {
     /// The names of the columns that the table has lost. A copy may still have their values.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) former_columns: BTreeSet<String>,
+    /// Those of `former_columns` that are dropped or excluded (`None`), or have a new name among
+    /// `columns`. The others may only be missing from change events, as generated columns are.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) lost_columns: BTreeMap<String, Option<String>>,
+    /// Why no table has this name any more.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) end: Option<TableEnd>,
     /// The names of the columns that may have changed between a time and another type.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) retyped_columns: BTreeSet<String>,
@@ -64,6 +71,17 @@ pub(crate) struct CapturedTable {
     /// The declared columns of a MySQL table.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) definition: Option<TableDefinition>,
+}
+
+/// The reason why the topic of a captured table gets no more changes.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum TableEnd {
+    Dropped,
+    /// The table is captured under a new name, into `topic`.
+    Renamed {
+        topic: String,
+    },
 }
 
 /// The facts about the topic of a captured table. The default is that none is known.
@@ -128,6 +146,8 @@ impl CapturedTable {
         Self {
             name: Some(name),
             former_columns,
+            lost_columns: known.map(|it| it.lost_besides(&columns)).unwrap_or_default(),
+            end: None,
             former_times: known.map(|it| it.times_lost_in(&columns)).unwrap_or_default(),
             retyped_columns: known.map(|it| it.retyped_among(&columns)).unwrap_or_default(),
             extends_snapshot: known
@@ -149,6 +169,27 @@ impl CapturedTable {
     /// The table as `SCHEMA.TABLE`, or an empty string if the source did not store its name.
     pub(crate) fn qualified_name(&self) -> String {
         self.name.as_ref().map(|(schema, name)| format!("{schema}.{name}")).unwrap_or_default()
+    }
+
+    /// The reason why a copy of the table has failed, if the table is dropped or renamed.
+    pub(crate) fn end_reason(&self) -> Option<String> {
+        let table = self.qualified_name();
+        let keep = "to keep the copy as it is, add the table to source.exclude.tables";
+        Some(match self.end.as_ref().filter(|_| !self.topic.is_unused)? {
+            TableEnd::Dropped => {
+                format!("table {table} was dropped: stop reading its topic, or delete that; {keep}")
+            }
+            TableEnd::Renamed { topic } => {
+                format!("table {table} was renamed: read topic {topic} instead; {keep}")
+            }
+        })
+    }
+
+    /// The value of `lost_columns` for a description with `columns` that replaces this one.
+    fn lost_besides(&self, columns: &[Column]) -> BTreeMap<String, Option<String>> {
+        let has = |name: &String| columns.iter().any(|it| it.name == *name);
+        let lost = self.lost_columns.iter().filter(|(old, _)| !has(old));
+        lost.map(|(old, new)| (old.clone(), new.clone().filter(has))).collect()
     }
 
     /// Begins a snapshot at `now_ms` that replaces the earlier records.
