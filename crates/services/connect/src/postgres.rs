@@ -22,11 +22,13 @@ use crate::pipe_error::PipeError;
 /// The SQLSTATE of a missing privilege.
 pub(crate) const INSUFFICIENT_PRIVILEGE: &str = "42501";
 
-/// The SQL that sets a session's output and string formats. It overrides database defaults that
-/// could round floats, change the text of `bytea` values, make the signs of an interval ambiguous,
-/// or make a backslash special in a string literal.
-const SESSION_SETTINGS: &str = "SET extra_float_digits = 3; SET bytea_output = hex; \
-    SET intervalstyle = postgres; SET standard_conforming_strings = on";
+/// The output formats of every connection. They override database defaults that could round floats,
+/// change the text of `bytea` values, or make the signs of an interval ambiguous.
+const FORMATS: [&str; 3] =
+    ["extra_float_digits = 3", "bytea_output = hex", "intervalstyle = postgres"];
+
+/// The status in `ReadyForQuery` of a connection without an open transaction.
+const IDLE: u8 = b'I';
 
 impl PgConfig {
     /// If `error` is a PostgreSQL permission error, adds the `GRANT` statement for `privilege`,
@@ -46,6 +48,10 @@ pub(crate) struct PgConnection {
     /// How long to wait for the PostgreSQL server to respond or to accept sent bytes. `None` for
     /// statements that can take any time.
     pub(crate) timeout: Option<Duration>,
+    /// The `SET LOCAL` statements that start each transaction.
+    local_settings: String,
+    /// Whether the next query starts a transaction.
+    is_idle: bool,
 }
 
 /// One element of a streamed query result.
@@ -75,13 +81,31 @@ impl PgConnection {
     ) -> Result<Self, PipeError> {
         let connected = Box::pin(startup::connect(env, config, is_replication));
         let stream = within(&*env.clock, Some(TIMEOUT), connected).await??;
-        let mut connection = Self { stream, timeout: Some(TIMEOUT) };
+        let mut connection =
+            Self { stream, timeout: Some(TIMEOUT), local_settings: String::new(), is_idle: true };
         connection.results().await.map_err(|error| {
             let connect = format!("CONNECT ON DATABASE {}", identifier(&config.database));
             if is_replication { error } else { config.suggest_grant(error, &connect) }
         })??;
-        connection.rows(SESSION_SETTINGS).await?;
+
+        // A replication command must be alone in its query, and no pooler shares such a connection.
+        for setting in FORMATS {
+            if is_replication {
+                connection.rows(&format!("SET {setting}")).await?;
+            } else {
+                connection.set_local(setting);
+            }
+        }
         Ok(connection)
+    }
+
+    /// Gives every later transaction `setting`, such as `lock_timeout = '30s'`.
+    ///
+    /// A pooler lends a server connection for one transaction, so a plain `SET` would reach other
+    /// clients, and miss this one's next transaction. The statements of one query form a transaction,
+    /// which a `BEGIN` among them extends. No statement may follow a `COMMIT` in its query.
+    pub(crate) fn set_local(&mut self, setting: &str) {
+        self.local_settings.push_str(&format!("SET LOCAL {setting}; "));
     }
 
     /// Whether a complete message from the PostgreSQL server is already in the receive buffer.
@@ -91,6 +115,10 @@ impl PgConnection {
 
     /// Sends a query. Read its result with [`Self::next_row`].
     pub(crate) async fn send_query(&mut self, sql: &str) -> Result<(), PipeError> {
+        let starts_transaction = std::mem::take(&mut self.is_idle);
+        let with_settings =
+            starts_transaction.then(|| [self.local_settings.as_str(), sql].concat());
+        let sql = with_settings.as_deref().unwrap_or(sql);
         self.stream.send(self.timeout, |out| frontend::query(sql, out)).await
     }
 
@@ -101,7 +129,10 @@ impl PgConnection {
                     columns(&body).map(Row::Columns)
                 }
                 Incoming::Message(Message::DataRow(body)) => values(&body).map(Row::Values),
-                Incoming::Message(Message::ReadyForQuery(_)) => Ok(Row::End),
+                Incoming::Message(Message::ReadyForQuery(body)) => {
+                    self.is_idle = body.status() == IDLE;
+                    Ok(Row::End)
+                }
                 Incoming::Oversized { prefix, bytes } => {
                     Ok(Row::Oversized(leading_values(prefix), bytes))
                 }
@@ -122,7 +153,8 @@ impl PgConnection {
                 Incoming::Message(Message::ErrorResponse(body)) => {
                     error = Some(server_error(&body))
                 }
-                Incoming::Message(Message::ReadyForQuery(_)) => {
+                Incoming::Message(Message::ReadyForQuery(body)) => {
+                    self.is_idle = body.status() == IDLE;
                     return Ok(error.map_or(Ok(rows), Err));
                 }
                 Incoming::Message(_) => {}

@@ -134,12 +134,15 @@ impl Startup<'_> {
     ) -> Result<MessageStream, PipeError> {
         let PgConfig { user, password, database, .. } = self.config;
         let mut stream = MessageStream::new(socket, &self.env.clock);
+        // PgBouncer restores these for each transaction, and refuses most others.
         let mut parameters = vec![
             ("user", user.as_str()),
             ("database", database.as_str()),
             ("client_encoding", "UTF8"),
             ("TimeZone", "UTC"),
             ("DateStyle", "ISO"),
+            // A query is parsed before its `SET LOCAL` runs.
+            ("standard_conforming_strings", "on"),
             ("application_name", "keld"),
         ];
         if self.is_replication {

@@ -181,11 +181,9 @@ impl PostgresSink {
             return Ok(connection);
         }
         let mut connection = PgConnection::open(&self.env, &self.config, false).await?;
-        connection.rows("SET lock_timeout = '30s'").await?;
+        connection.set_local("lock_timeout = '30s'");
         if self.is_transactional {
-            let privilege = "SET ON PARAMETER session_replication_role";
-            let set = connection.attempt(transactions::REPLICA_ROLE).await?;
-            self.replica_role_error = set.err().map(|it| self.config.suggest_grant(it, privilege));
+            self.replica_role_error = self.take_replica_role(&mut connection).await?;
         }
         connection.timeout = Some(STATEMENT_TIMEOUT);
         self.prepare_offsets(&mut connection).await?;

@@ -1,6 +1,6 @@
 //! Writes the records of several topics, and their offsets, in one database transaction.
 //!
-//! The session has `session_replication_role = replica`, as in PostgreSQL's own logical replication.
+//! Each transaction has `session_replication_role = replica`, as in PostgreSQL's own logical replication.
 //! Foreign keys are neither checked nor cascaded, so no record waits for another.
 
 use std::collections::BTreeMap;
@@ -18,9 +18,7 @@ use crate::ordered_sink::rejection;
 use crate::pipe_error::PipeError;
 use crate::postgres::PgConnection;
 
-/// The role may have this setting already, without the privilege to change it.
-pub(super) const REPLICA_ROLE: &str = "SELECT set_config('session_replication_role', 'replica', false) \
-    WHERE current_setting('session_replication_role') <> 'replica'";
+const REPLICA_ROLE: &str = "session_replication_role = replica";
 
 /// The reason why a transaction of the source was not written.
 #[derive(Debug, thiserror::Error)]
@@ -51,6 +49,23 @@ fn check_refused(
 }
 
 impl PostgresSink {
+    /// Turns foreign keys and triggers off in each transaction of `connection`. Returns the error if
+    /// the user may not.
+    pub(super) async fn take_replica_role(
+        &self,
+        connection: &mut PgConnection,
+    ) -> Result<Option<PipeError>, PipeError> {
+        let Err(error) = connection.attempt(&format!("SET LOCAL {REPLICA_ROLE}")).await? else {
+            connection.set_local(REPLICA_ROLE);
+            return Ok(None);
+        };
+
+        // The user may have this setting already, without the privilege to change it.
+        let role = connection.value("SHOW session_replication_role").await?;
+        let privilege = "SET ON PARAMETER session_replication_role";
+        Ok((role != "replica").then(|| self.config.suggest_grant(error, privilege)))
+    }
+
     pub(super) fn topic_id(&self, topic: &TopicName) -> &str {
         self.topics.get(topic).map_or("", |(id, _)| id.as_str())
     }
