@@ -1,4 +1,4 @@
-//! Hedged reads: a ranged read that is unusually slow is sent a second time.
+//! Hedged reads: a read that is unusually slow is sent a second time.
 //!
 //! Cloud stores have a long latency tail, and a second request usually reaches another server.
 
@@ -27,29 +27,35 @@ const MEAN_MULTIPLE: u64 = 4;
 /// MEAN_WEIGHT`.
 const MEAN_WEIGHT: u64 = 8;
 
-/// An [`ObjectStore`] that hedges ranged reads. The first successful response wins.
+/// An [`ObjectStore`] that hedges reads. The first successful response wins.
 #[derive(Debug)]
 pub struct HedgedStore {
     inner: Arc<dyn ObjectStore>,
     clock: Arc<dyn Clock>,
-    mean_latency_ms: AtomicU64,
+    ranged_mean_ms: AtomicU64,
+    /// Whole objects have their own mean, because they differ in size from the chunks of a segment.
+    whole_mean_ms: AtomicU64,
 }
 
 impl HedgedStore {
-    /// Wraps the store `inner`, so that its slow ranged reads are sent a second time.
+    /// Wraps the store `inner`, so that its slow reads are sent a second time.
     pub fn new(inner: Arc<dyn ObjectStore>, clock: Arc<dyn Clock>) -> Self {
-        Self { inner, clock, mean_latency_ms: AtomicU64::new(0) }
+        Self { inner, clock, ranged_mean_ms: AtomicU64::new(0), whole_mean_ms: AtomicU64::new(0) }
     }
 
-    async fn hedge(&self, key: &str, range: Range<u64>) -> Result<Option<Bytes>, StoreError> {
-        let mean_ms = self.mean_latency_ms.load(Ordering::Relaxed);
+    async fn hedge(
+        &self,
+        key: &str,
+        range: Option<Range<u64>>,
+        mean_ms: u64,
+    ) -> Result<Option<Bytes>, StoreError> {
         let delay = Duration::from_millis(mean_ms * MEAN_MULTIPLE).max(DELAY_MIN);
-        let mut first = self.inner.get(key, Some(range.clone()));
+        let mut first = self.inner.get(key, range.clone());
         let hedge_at = self.clock.monotonic() + delay;
         if let Ok(result) = timer::until(&*self.clock, hedge_at, &mut first).await {
             return result;
         }
-        let mut second = self.inner.get(key, Some(range));
+        let mut second = self.inner.get(key, range);
         let (result, is_first) = poll_fn(|ctx| match first.as_mut().poll(ctx) {
             Poll::Ready(result) => Poll::Ready((result, true)),
             Poll::Pending => second.as_mut().poll(ctx).map(|result| (result, false)),
@@ -90,15 +96,14 @@ impl ObjectStore for HedgedStore {
     }
 
     async fn get(&self, key: &str, range: Option<Range<u64>>) -> Result<Option<Bytes>, StoreError> {
-        // The size of a whole object is unknown, and so is the time that its read should take.
-        let Some(range) = range else { return self.inner.get(key, None).await };
+        let mean = if range.is_some() { &self.ranged_mean_ms } else { &self.whole_mean_ms };
         let started = self.clock.monotonic();
-        let object = self.hedge(key, range).await?;
+        let object = self.hedge(key, range, mean.load(Ordering::Relaxed)).await?;
         let latency_ms = (self.clock.monotonic() - started).as_millis() as u64;
         // Concurrent reads may overwrite each other's sample, which a mean tolerates.
-        let mean_ms = self.mean_latency_ms.load(Ordering::Relaxed);
+        let mean_ms = mean.load(Ordering::Relaxed);
         let mean_ms = (mean_ms * (MEAN_WEIGHT - 1) + latency_ms) / MEAN_WEIGHT;
-        self.mean_latency_ms.store(mean_ms, Ordering::Relaxed);
+        mean.store(mean_ms, Ordering::Relaxed);
         Ok(object)
     }
 

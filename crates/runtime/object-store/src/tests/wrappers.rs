@@ -43,29 +43,32 @@ fn only_a_slow_read_is_hedged_and_every_request_is_counted() {
         upload.complete().await.expect("completed");
         assert_eq!(store.get("a", Some(0..2)).await, Ok(Some("he".into())));
 
-        // The first request takes up to an hour, and the second none.
-        bucket.set_faults(SimFaults { delay_max: Duration::from_hours(1), ..SimFaults::INSTANT });
-        let (healed, clock) = (bucket.clone(), Arc::clone(&env.clock));
-        let heal = async move {
-            timer::sleep(&*clock, Duration::from_millis(1)).await;
-            healed.set_faults(SimFaults::INSTANT);
-        };
-        env.spawn.spawn("heal", Box::pin(heal));
-        let started = env.clock.monotonic();
-        assert_eq!(store.get("a", Some(2..9)).await, Ok(Some("llo".into())));
-        assert_eq!(env.clock.monotonic() - started, Duration::from_secs(1));
+        for (range, expected) in [(Some(2..9), "llo"), (None, "hello")] {
+            // The first request takes up to an hour, and the second none.
+            let delay_max = Duration::from_hours(1);
+            bucket.set_faults(SimFaults { delay_max, ..SimFaults::INSTANT });
+            let (healed, clock) = (bucket.clone(), Arc::clone(&env.clock));
+            let heal = async move {
+                timer::sleep(&*clock, Duration::from_millis(1)).await;
+                healed.set_faults(SimFaults::INSTANT);
+            };
+            env.spawn.spawn("heal", Box::pin(heal));
+            let started = env.clock.monotonic();
+            assert_eq!(store.get("a", range).await, Ok(Some(expected.into())));
+            assert_eq!(env.clock.monotonic() - started, Duration::from_secs(1));
+        }
 
         bucket.set_faults(SimFaults { outage: Some(Outage::Down), ..SimFaults::INSTANT });
         assert!(store.delete("a").await.is_err());
     };
     simulation.run(&client, test).expect("done");
     let expected = RequestCounts {
-        get: 3,
+        get: 5,
         put: 3,
         list: 0,
         delete: 1,
         errors: 1,
-        bytes_read: 5,
+        bytes_read: 10,
         bytes_written: 5,
     };
     assert_eq!(metered.counts(), expected);
