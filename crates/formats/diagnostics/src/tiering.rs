@@ -255,7 +255,8 @@ impl FaultKind {
                  that brokers may read and write it."
             }
             Self::WrongStore => {
-                "Mount the store, or correct keld.remote.location. If the old store is lost, run \
+                "Mount the store, or correct keld.remote.location. If the old store is lost, or a \
+                 lifecycle rule has deleted its marker, remove any such rule and run \
                  keld restore --claim-store."
             }
             Self::CatalogOutdated => {
