@@ -46,7 +46,15 @@ with grpc.insecure_channel(plain) as channel:
     ]
     told["many"] = sorted({code(call.result) for call in calls})
     told["long"] = code(lambda: logs.Export(request(60, 900_000), metadata=metadata))
-    told["too long"] = code(lambda: logs.Export(request(0, 5_000_000), metadata=metadata))
+    batch = request(0)
+    records = batch.resource_logs[0].scope_logs[0].log_records
+    records[0].ClearField("attributes")
+    records[0].attributes.add(key="customer").value.int_value = 0
+    records[0].attributes.add(key="in_batch").value.bool_value = True
+    records[0].body.string_value = "x" * 2400
+    records.extend([records[0]] * 8191)
+    told["a Collector's batch"] = code(lambda: logs.Export(batch, metadata=metadata))
+    told["too long"] = code(lambda: logs.Export(request(0, 21 << 20), metadata=metadata))
     bomb = lambda: logs.Export(request(0, 50_000_000), metadata=metadata, compression=packing[0])
     told["too long unpacked"] = code(bomb)
     told["without a token"] = code(lambda: logs.Export(request(0)))

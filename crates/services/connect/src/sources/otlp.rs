@@ -28,7 +28,8 @@ const KIND: Kind = Kind {
         },
         http_server::TOKEN,
         http_server::ORIGINS,
-        http_server::BODY,
+        // OTLP recommends 20 MiB, because a client must drop a batch that is refused as too large.
+        Setting { default: Some("20971520"), ..http_server::BODY },
     ],
 };
 

@@ -58,9 +58,12 @@ fn grpc_exports_are_accepted_and_enriched_from_a_topic() {
         "many": ["OK"], "long": "OK", "too long": "RESOURCE_EXHAUSTED",
         "too long unpacked": "RESOURCE_EXHAUSTED", "without a token": "UNAUTHENTICATED",
         "nonsense": "INVALID_ARGUMENT", "traces": "UNIMPLEMENTED", "by TLS": "OK",
+        "a Collector's batch": "OK",
     });
     assert_eq!(told, expected);
-    let events = values(&node, "calls");
+    let (batch, events): (Vec<_>, Vec<_>) =
+        values(&node, "calls").into_iter().partition(|event| event["attrs"]["in_batch"] == true);
+    assert_eq!(batch.len(), 8192);
     let cities: BTreeSet<(u64, &str)> = events
         .iter()
         .filter_map(|event| {
