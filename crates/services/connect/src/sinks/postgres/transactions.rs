@@ -52,7 +52,7 @@ impl PostgresSink {
     /// Turns foreign keys and triggers off in each transaction of `connection`. Returns the error if
     /// the user may not.
     pub(super) async fn take_replica_role(
-        &self,
+        &mut self,
         connection: &mut PgConnection,
     ) -> Result<Option<PipeError>, PipeError> {
         let Err(error) = connection.attempt(&format!("SET LOCAL {REPLICA_ROLE}")).await? else {
