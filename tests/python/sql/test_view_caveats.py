@@ -125,7 +125,7 @@ class ViewCaveats(ViewTest):
         self.assert_right("second", 5001)
 
         self.postgres.execute(
-            "update oversized set body = repeat('z', 1100000) where id = 1; drop table dropped"
+            "update oversized set body = repeat('z', 17000000) where id = 1; drop table dropped"
         )
         self.await_state("of_oversized", "incomplete", "reports the table as failed")
         self.await_state("of_dropped", "waiting", "dropped")

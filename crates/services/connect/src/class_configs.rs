@@ -10,6 +10,7 @@ use keld_pipes::{Change, Class, Classes};
 use keld_security::acl::AclOperation;
 
 use crate::config_store::PipeStore;
+use crate::output_topics::{MAX_MESSAGE_BYTES, RECORD_BYTES_MAX};
 use crate::pipe_error::PipeError;
 use crate::pipe_owner_acls::OwnerPermissions;
 
@@ -57,6 +58,21 @@ impl ClassConfigs<'_> {
 
         wanted.retain(|name, _| !changes.contains_key(name));
         Ok(topic.shortfall(self.topic, &wanted))
+    }
+
+    /// Lets an existing topic take the largest records that a pipe writes, unless it has a limit of its
+    /// own. Without the permission, the status names the limit once a record exceeds it.
+    pub(crate) async fn allow_large_records(&self) -> Result<(), ClientError> {
+        let is_too_low =
+            self.read().await?.0.get(MAX_MESSAGE_BYTES).is_some_and(|(bytes, origin)| {
+                *origin != ConfigOrigin::Topic
+                    && bytes.parse().is_ok_and(|it: usize| it < RECORD_BYTES_MAX)
+            });
+        let raised = Configs::from([(MAX_MESSAGE_BYTES.to_owned(), RECORD_BYTES_MAX.to_string())]);
+        if is_too_low && let Err(error) = self.set(&raised).await {
+            tracing::info!(topic = self.topic, %error, "cannot raise max.message.bytes");
+        }
+        Ok(())
     }
 
     /// The topic's configs, which are none if the user may not describe them.

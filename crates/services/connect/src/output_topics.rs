@@ -46,7 +46,7 @@ const HEADER_OVERHEAD: usize = 10;
 /// in case they were raised.
 const LIMITS_AGE_MAX: Duration = Duration::from_secs(1);
 
-const MAX_MESSAGE_BYTES: &str = "max.message.bytes";
+pub(crate) const MAX_MESSAGE_BYTES: &str = "max.message.bytes";
 
 /// The topic configs that a topic-to-topic pipe copies from its input topic when it creates its
 /// output topic.
@@ -103,6 +103,8 @@ impl TopicLimits {
 pub(crate) enum TopicRole {
     /// A topic for events.
     Events,
+    /// A topic for the changes of a table, whose rows can be large.
+    Changes,
     DeadLetters,
 }
 
@@ -188,7 +190,7 @@ impl Topics {
     ) -> Result<TopicLimits, PipeError> {
         let brokers = self.admin.describe_cluster(false).await?.brokers.len();
         let mut configs = class.of_topic(brokers);
-        if role == TopicRole::DeadLetters {
+        if role != TopicRole::Events {
             configs.insert(MAX_MESSAGE_BYTES.to_owned(), RECORD_BYTES_MAX.to_string());
         }
         // One replica more than `min.insync.replicas`, to tolerate one failed broker.
@@ -202,7 +204,7 @@ impl Topics {
             ..NewTopic::new(TopicName::new(name))
         };
         let is_new = self.create_as_owner(new).await?;
-        let is_large = is_new && role == TopicRole::DeadLetters;
+        let is_large = is_new && role != TopicRole::Events;
         Ok(self
             .read_limits(name, if is_large { RECORD_BYTES_MAX } else { DEFAULT_RECORD_BYTES_MAX })
             .await)

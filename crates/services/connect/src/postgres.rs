@@ -4,14 +4,16 @@ pub(crate) mod captured_tables;
 pub(crate) mod config;
 pub(crate) mod snapshot_offsets;
 mod startup;
+pub(crate) mod stopped_tables;
 mod wire;
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::{Buf as _, Bytes};
 use fallible_iterator::FallibleIterator as _;
 use keld_env::Env;
-use keld_pipes::postgres::{EPOCH_US, Type, identifier, literal, quoted};
+use keld_pipes::postgres::{EPOCH_US, Type, decode_text, identifier, literal, quoted};
 use postgres_protocol::message::backend::{DataRowBody, Message, RowDescriptionBody};
 use postgres_protocol::message::frontend;
 
@@ -52,6 +54,8 @@ pub(crate) struct PgConnection {
     local_settings: String,
     /// Whether the next query starts a transaction.
     is_idle: bool,
+    /// The settings that the server has reported, such as `server_version`.
+    parameters: BTreeMap<String, String>,
 }
 
 /// One element of a streamed query result.
@@ -81,8 +85,13 @@ impl PgConnection {
     ) -> Result<Self, PipeError> {
         let connected = Box::pin(startup::connect(env, config, is_replication));
         let stream = within(&*env.clock, Some(TIMEOUT), connected).await??;
-        let mut connection =
-            Self { stream, timeout: Some(TIMEOUT), local_settings: String::new(), is_idle: true };
+        let mut connection = Self {
+            stream,
+            timeout: Some(TIMEOUT),
+            local_settings: String::new(),
+            is_idle: true,
+            parameters: BTreeMap::new(),
+        };
         connection.results().await.map_err(|error| {
             let connect = format!("CONNECT ON DATABASE {}", identifier(&config.database));
             if is_replication { error } else { config.suggest_grant(error, &connect) }
@@ -106,6 +115,25 @@ impl PgConnection {
     /// which a `BEGIN` among them extends. No statement may follow a `COMMIT` in its query.
     pub(crate) fn set_local(&mut self, setting: &str) {
         self.local_settings.push_str(&format!("SET LOCAL {setting}; "));
+    }
+
+    /// The settings that lift the database's time limits, which are meant for short transactions and
+    /// would fail every attempt to read a large table.
+    pub(crate) fn without_time_limits(&self) -> Vec<&'static str> {
+        let version = self.parameters.get("server_version").map_or("", String::as_str);
+        let major = version.split(|it: char| !it.is_ascii_digit()).next().unwrap_or_default();
+        let mut settings = vec!["statement_timeout = 0", "idle_in_transaction_session_timeout = 0"];
+        if major.parse::<u32>().is_ok_and(|major| major >= 17) {
+            settings.push("transaction_timeout = 0");
+        }
+        settings
+    }
+
+    /// The setting with which a `SQL_ASCII` database sends values that are not UTF-8, instead of an
+    /// error. [`decode_text`] marks them.
+    pub(crate) fn unchecked_encoding(&self) -> Option<&'static str> {
+        let is_raw = self.parameters.get("server_encoding").is_some_and(|it| it == "SQL_ASCII");
+        is_raw.then_some("client_encoding = 'SQL_ASCII'")
     }
 
     /// Whether a complete message from the PostgreSQL server is already in the receive buffer.
@@ -156,6 +184,11 @@ impl PgConnection {
                 Incoming::Message(Message::ReadyForQuery(body)) => {
                     self.is_idle = body.status() == IDLE;
                     return Ok(error.map_or(Ok(rows), Err));
+                }
+                Incoming::Message(Message::ParameterStatus(body)) => {
+                    if let (Ok(name), Ok(value)) = (body.name(), body.value()) {
+                        self.parameters.insert(name.to_owned(), value.to_owned());
+                    }
                 }
                 Incoming::Message(_) => {}
                 Incoming::CopyBoth | Incoming::Oversized { .. } => return Err(malformed()),
@@ -305,10 +338,8 @@ fn columns(body: &RowDescriptionBody) -> Result<Vec<(String, Type)>, PipeError> 
 }
 
 fn values(body: &DataRowBody) -> Result<Vec<Option<String>>, PipeError> {
-    let text = |range| String::from_utf8_lossy(body.buffer().get(range).unwrap_or_default());
-    let values = body.ranges().map(|range: Option<std::ops::Range<usize>>| {
-        Ok(range.map(|range| text(range).into_owned()))
-    });
+    let text = |range| decode_text(body.buffer().get(range).unwrap_or_default());
+    let values = body.ranges().map(|range: Option<std::ops::Range<usize>>| Ok(range.map(text)));
     values.collect().map_err(|_error| malformed())
 }
 
@@ -319,7 +350,7 @@ fn leading_values(mut prefix: Bytes) -> Vec<Option<String>> {
     let value = |_| {
         let Ok(length) = usize::try_from(prefix.try_get_i32().ok()?) else { return Some(None) };
         let text = (prefix.len() >= length).then(|| prefix.split_to(length))?;
-        Some(Some(String::from_utf8_lossy(&text).into_owned()))
+        Some(Some(decode_text(&text)))
     };
     (0..count).map_while(value).collect()
 }

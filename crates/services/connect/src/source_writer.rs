@@ -323,10 +323,15 @@ impl SourceWriter {
         own: Option<&Class>,
     ) -> Result<TopicLimits, PipeError> {
         let mixed = self.mixed_class(classes);
-        let limits = topics.ensure(topic, own.unwrap_or(&mixed), TopicRole::Events).await?;
-
         let admin = Admin::new(self.client.clone());
         let configs = ClassConfigs { admin: &admin, permissions: &self.permissions, topic };
+        let mut role = TopicRole::Events;
+        if matches!(self.pipe.kind().name, "postgres" | "mysql") {
+            role = TopicRole::Changes;
+            configs.allow_large_records().await?;
+        }
+        let limits = topics.ensure(topic, own.unwrap_or(&mixed), role).await?;
+
         let warning = match own {
             Some(class) => configs.apply(class).await.inspect_err(|_| topics.forget())?,
             None if self.pipe.steps.iter().any(|step| step.class().is_some()) => {

@@ -16,7 +16,6 @@ mod envelope;
 mod events;
 mod foreign_keys;
 mod gtid;
-mod indirect_writers;
 mod progress;
 mod rows;
 mod statements;
@@ -34,7 +33,6 @@ pub use self::envelope::MySqlEnvelope;
 pub use self::events::{BinlogError, BinlogEvent, EventReader};
 pub use self::foreign_keys::ForeignKeys;
 pub use self::gtid::GtidSet;
-pub use self::indirect_writers::IndirectWriters;
 pub use self::progress::{BinlogPosition, Cascade, TableStates};
 pub use self::rows::SnapshotRows;
 

@@ -16,6 +16,7 @@ mod date_conversion;
 mod event_types;
 mod exact_values;
 mod generated_columns;
+mod invalid_text;
 mod oversized_rows;
 mod quoting;
 pub mod replacements;
@@ -33,6 +34,7 @@ use serde_json::Value;
 
 pub use self::event_types::{declared_event_types, event_field_names, event_types, may_be_event};
 pub use self::generated_columns::{GeneratedColumn, GeneratedQuery};
+pub use self::invalid_text::{decode_text, invalid_text};
 pub use self::oversized_rows::oversized_row_error;
 pub use self::quoting::{identifier, literal, quoted};
 pub use self::snapshot_cursor::{KeyPosition, KeyPositions, SnapshotCursor};
@@ -171,7 +173,7 @@ impl<'a> Reader<'a> {
             b'u' => Some(Err(())),
             b't' => {
                 let length = usize::try_from(self.int()?).ok()?;
-                Some(Ok(Some(String::from_utf8_lossy(self.take(length)?).into_owned())))
+                Some(Ok(Some(decode_text(self.take(length)?))))
             }
             _ => None,
         }
@@ -359,8 +361,9 @@ struct Change<'a> {
 }
 
 impl Change<'_> {
-    /// Writes a row, or only its key columns, as a JSON object.
-    fn object(&self, out: &mut Vec<u8>, row: &[Cell], is_key: bool) {
+    /// Writes a row, or only its key columns, as a JSON object. Returns a column that is not UTF-8.
+    fn object(&self, out: &mut Vec<u8>, row: &[Cell], is_key: bool) -> Option<&Column> {
+        let mut invalid = None;
         let cells = self.table.columns.iter().zip(row);
         let cells = cells.filter(|(column, _)| {
             column.is_key || !is_key && !self.table.excluded.contains(&column.name)
@@ -373,6 +376,10 @@ impl Change<'_> {
             out.push(b':');
             match cell {
                 Ok(None) => out.extend(b"null"),
+                Ok(Some(cell)) if let Some(escaped) = invalid_text(cell) => {
+                    invalid = Some(column);
+                    text(out, escaped);
+                }
                 Ok(Some(cell)) => match column.of.value(cell) {
                     Some(value) => json(out, &value),
                     None => text(out, cell),
@@ -381,6 +388,7 @@ impl Change<'_> {
             }
         }
         out.extend(if before == b'{' { &b"{}"[..] } else { b"}" });
+        invalid
     }
 
     fn key(&self, row: &[Cell]) -> Option<Bytes> {
@@ -406,12 +414,13 @@ impl Change<'_> {
         // Serialize directly, since most changes reach their topic without a transform.
         let mut out = Vec::with_capacity(512);
         let mut literals = LiteralColumns::default();
+        let mut invalid = None;
         for (label, row) in [("{\"before\":", before), (",\"after\":", after)] {
             out.extend(label.as_bytes());
             match row {
                 Some(row) => {
                     let start = out.len();
-                    self.object(&mut out, row, false);
+                    invalid = self.object(&mut out, row, false).or(invalid);
                     literals.find(&out[start..], |name| {
                         let mut cells = self.table.columns.iter().zip(row);
                         cells.any(|(column, cell)| cell.is_err() && column.name == name)
@@ -448,6 +457,9 @@ impl Change<'_> {
             key: after.or(before).and_then(|row| self.key(row)),
             value: Payload::Bytes(out.into()),
             timestamp_ms: now_ms,
+            parse_error: invalid.map(|Column { name, .. }| {
+                format!("column {name} is not UTF-8: convert the value, or exclude the column")
+            }),
             ..Item::default()
         }
     }

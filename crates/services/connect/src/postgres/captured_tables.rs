@@ -95,6 +95,9 @@ pub(crate) struct TopicContent {
     /// Whether the source no longer writes the topic, for example because the table is dropped.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_abandoned: bool,
+    /// Whether the table's changes go to the dead-letter topic until its next snapshot.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_stopped: bool,
     /// Whether `source.snapshot.initial=false` has left out rows.
     pub(crate) lacks_snapshot: bool,
     /// The ID of the topic that received the newest snapshot.
@@ -185,6 +188,21 @@ impl CapturedTable {
         })
     }
 
+    /// Sets `lost_columns` to the former columns that `is_lost` accepts. `is_renamed` takes a former
+    /// and a current name. Returns whether that is a change.
+    pub(crate) fn note_lost_columns(
+        &mut self,
+        is_lost: impl Fn(&str) -> bool,
+        is_renamed: impl Fn(&str, &str) -> bool,
+    ) -> bool {
+        let entry = |old: &String| {
+            let new = self.columns.iter().find(|new| is_renamed(old, &new.name));
+            (old.clone(), new.map(|column| column.name.clone()))
+        };
+        let lost = self.former_columns.iter().filter(|name| is_lost(name)).map(entry).collect();
+        std::mem::replace(&mut self.lost_columns, lost) != self.lost_columns
+    }
+
     /// The value of `lost_columns` for a description with `columns` that replaces this one.
     fn lost_besides(&self, columns: &[Column]) -> BTreeMap<String, Option<String>> {
         let has = |name: &String| columns.iter().any(|it| it.name == *name);
@@ -197,6 +215,7 @@ impl CapturedTable {
         self.snapshot = now_ms.max(self.snapshot + 1);
         self.is_snapshot_open = true;
         self.topic.lacks_snapshot = false;
+        self.topic.is_stopped = false;
         self.topic.id = None;
         self.topic.snapshot_offsets.clear();
         self.topic.awaits_offsets = true;
@@ -350,15 +369,19 @@ pub(crate) fn note_records(
     positions
 }
 
-/// Notes that the source now writes only the `captured` topics. Returns the positions to store.
+/// Notes that the source now writes only the `captured` topics, and that the tables of the topics in
+/// `ends` are gone. Returns the positions to store.
 pub(crate) fn note_abandoned(
     tables: &mut BTreeMap<String, CapturedTable>,
     captured: &BTreeSet<String>,
+    ends: &BTreeMap<String, TableEnd>,
 ) -> Vec<(String, Option<Value>)> {
     let mut positions = Vec::new();
     for (topic, table) in tables {
         let is_abandoned = !captured.contains(topic);
-        if table.topic.is_abandoned != is_abandoned {
+        let end = ends.get(topic);
+        if table.topic.is_abandoned != is_abandoned || table.end.as_ref() != end {
+            table.end = end.cloned();
             table.topic.is_abandoned = is_abandoned;
             positions.push(table.position(topic));
         }

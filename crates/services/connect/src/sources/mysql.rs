@@ -30,11 +30,14 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use keld_env::Monotonic;
-use keld_pipes::mysql::{BinlogCapture, BinlogError, Cascade, GtidSet, MySqlEnvelope};
+use keld_pipes::mysql::{
+    BinlogCapture, BinlogError, Cascade, GtidSet, MySqlEnvelope, UnsupportedTable,
+};
+use keld_pipes::source_lag::SourceLag;
 use keld_pipes::{Item, Kind, Options, Setting, SettingType, commit_order, exclusions};
 use keld_transport::timer;
 
-use self::catalog::{TableScope, is_shadow};
+use self::catalog::{Catalog, TableScope, is_shadow};
 use self::checkpoint::Checkpoint;
 pub(crate) use self::connection::MySqlConnection;
 pub(crate) use self::packets::MySqlError;
@@ -140,8 +143,7 @@ struct Session<'a> {
     scope: TableScope,
     /// The connection for catalog queries.
     control: MySqlConnection,
-    /// Whether `control` may see triggers. A later grant does not apply to it.
-    sees_triggers: bool,
+    lag: SourceLag<GtidSet>,
     server_id: u64,
     replica_id: u32,
     checkpoint: Checkpoint<'a>,
@@ -183,14 +185,14 @@ impl<'a> Session<'a> {
             database: scope.database.clone(),
         };
         let capture = BinlogCapture::new(envelope, server_id, control.charsets().await?);
-        let sees_triggers = scope.sees_triggers(&mut control).await?;
         let executed = control.executed().await?;
+        let lag = SourceLag::new(executed.clone());
         let checkpoint = Checkpoint::load(ctx, capture, executed).await?;
         Ok(Self {
             config,
             scope,
             control,
-            sees_triggers,
+            lag,
             server_id,
             replica_id: u32::try_from(replica_id).unwrap_or(u32::MAX),
             checkpoint,
@@ -214,7 +216,7 @@ impl<'a> Session<'a> {
 
     /// Requests a snapshot of each table that an earlier run has captured differently.
     fn follow_scope(&mut self) {
-        let scope = &self.scope;
+        let scope = &mut self.scope;
         let tables = &mut self.checkpoint.capture.tables;
         if scope.ignores_case
             && !tables.ignores_case
@@ -223,7 +225,11 @@ impl<'a> Session<'a> {
             tables.request_all("an earlier release has dropped its changes");
         }
         tables.ignores_case = scope.ignores_case;
+        if !tables.unseen_triggers.is_empty() {
+            tables.request_all("a trigger may have changed it without row events");
+        }
 
+        scope.exclusions.inherit(&tables.exclusions);
         let earlier = std::mem::replace(&mut tables.exclusions, scope.exclusions.clone());
         for table in tables.topics.clone().into_keys() {
             if scope.exclusions.differs_from(&earlier, &scope.qualified(&table)) {
@@ -277,6 +283,10 @@ impl<'a> Session<'a> {
         let executed = self.control.executed().await?;
         self.checkpoint.capture.reset(executed, reason);
         self.checkpoint.capture.is_catalog_stale = true;
+        if !self.scope.exclusions.is_empty() {
+            let columns = self.scope.columns(&mut self.control).await?;
+            self.checkpoint.capture.tables.exclusions.doubt(&columns);
+        }
         self.checkpoint.save().await
     }
 
@@ -300,6 +310,34 @@ impl<'a> Session<'a> {
         }
     }
 
+    /// Reads the wanted tables, or `only` one, with the exclusions as the binlog has renamed them.
+    async fn read_catalog(&mut self, only: Option<&str>) -> Result<Catalog, MySqlError> {
+        let exclusions = &mut self.checkpoint.capture.tables.exclusions;
+        if exclusions.needs_confirmation() {
+            let columns = self.scope.columns(&mut self.control).await?;
+            exclusions
+                .confirm(&columns)
+                .map_err(|error| MySqlError::Settings(error.to_string()))?;
+        }
+        self.scope.exclusions.clone_from(exclusions);
+        self.scope.catalog(&mut self.control, only).await
+    }
+
+    /// Requests a snapshot of all tables if the server has replicated changes without logging them.
+    /// Fails while it does so.
+    async fn follow_unlogged_replication(&mut self) -> Result<(), MySqlError> {
+        let replication = preflight::unlogged_replication(&mut self.control).await?;
+        let tables = &mut self.checkpoint.capture.tables;
+        let earlier =
+            std::mem::replace(&mut tables.unlogged_replication, replication.applied.clone());
+        let has_moved = earlier.is_some() && earlier != replication.applied;
+        if has_moved || replication.problem.is_some() {
+            tables.request_all("the server has replicated changes without logging them");
+            self.checkpoint.save().await?;
+        }
+        replication.problem.map_or(Ok(()), |problem| Err(MySqlError::Settings(problem)))
+    }
+
     /// Reads the server's settings and tables again, if that is due.
     async fn refresh(&mut self) -> Result<(), MySqlError> {
         let now = self.now();
@@ -307,18 +345,27 @@ impl<'a> Session<'a> {
             return Ok(());
         }
         self.refresh_at = now + REFRESH_INTERVAL;
-        let problems = preflight::settings(&mut self.control, &self.scope, false).await?;
+        let problems = preflight::settings(&mut self.control, &self.scope).await?;
         if !problems.errors.is_empty() {
             return Err(MySqlError::Settings(problems.errors.join(" ")));
         }
         self.server_warnings = problems.warnings;
+        self.follow_unlogged_replication().await?;
 
         self.await_ddl().await?;
-        let mut catalog = self.scope.catalog(&mut self.control, None).await?;
+        let mut catalog = self.read_catalog(None).await?;
         self.read_dependencies().await?;
         self.catalog_position = Some(self.control.executed().await?);
 
         let capture = &mut self.checkpoint.capture;
+        for (table, columns) in &mut catalog {
+            let keys = capture.foreign_keys.as_ref();
+            if let Some(parent) =
+                keys.and_then(|it| it.hidden_ancestor(&self.scope.database, table))
+            {
+                *columns = Err(UnsupportedTable::HiddenParent(parent));
+            }
+        }
         let exists = |table: &str| {
             catalog.contains_key(table)
                 || capture.tables.topics.contains_key(table)

@@ -24,21 +24,23 @@ mod publications;
 mod resync_requests;
 mod slot;
 mod snapshot;
-mod stale_topics;
 mod stream;
 mod system_catalogs;
+mod unpublished_changes;
 
 use std::convert::Infallible;
 use std::time::Duration;
 
 use keld_client::Client;
 use keld_pipes::postgres::{PgOutputDecoder, WalPosition};
+use keld_pipes::source_lag::SourceLag;
 use keld_pipes::{Item, Kind, Options, Setting, SettingType, commit_order, exclusions};
 
+pub(crate) use self::checkpoint::stored_exclusions;
 use self::checkpoint::{Checkpoint, SlotClaim, StoredState};
 use self::generated_columns::GeneratedColumns;
 use self::publications::Publications;
-use self::slot::{OwnerLabel, Slot, SlotSnapshot};
+use self::slot::{OwnerLabel, Slot, SlotSnapshot, wal_end};
 use self::snapshot::SnapshotReader;
 use self::stream::StreamEnd;
 use crate::config_store::PipeStore;
@@ -136,12 +138,12 @@ const BYTES_MAX: usize = 4 << 20;
 /// not start.
 const SNAPSHOT_BACKOFF: Duration = Duration::from_secs(5);
 
-/// The SQL that sets timeouts on the connection that manages PostgreSQL publications. They limit
+/// The settings of the connection that manages PostgreSQL publications. The timeouts limit
 /// how long it waits for a lock, and how long it holds one if the Keld cluster stalls. The lock
 /// timeout exceeds the default `deadlock_timeout`, after which autovacuum releases a conflicting
 /// lock.
-const CONTROL_SETTINGS: &str =
-    "SET lock_timeout = '1500ms'; SET idle_in_transaction_session_timeout = '5s'; SET jit = off";
+const CONTROL_SETTINGS: [&str; 3] =
+    ["lock_timeout = '1500ms'", "idle_in_transaction_session_timeout = '5s'", "jit = off"];
 
 const WAL_LEVEL_ADVICE: &str = "run ALTER SYSTEM SET wal_level = logical; and restart PostgreSQL";
 
@@ -199,13 +201,15 @@ impl<'a> Session<'a> {
             is_by_root: options.text("partitions") == "root",
         };
         let mut control = PgConnection::open(env, &config, false).await?;
-        control.rows(CONTROL_SETTINGS).await?;
+        CONTROL_SETTINGS.into_iter().for_each(|setting| control.set_local(setting));
         // Nothing is created in a database that cannot be followed.
         if control.value("SHOW wal_level").await? != "logical" {
             return Err(PipeError::config(format!(
                 "change data capture needs wal_level=logical: {WAL_LEVEL_ADVICE}"
             )));
         }
+        checkpoint.confirm_exclusions(&mut control).await?;
+        checkpoint.lag = SourceLag::new(wal_end(&mut control).await?);
         let mut replication = PgConnection::open(env, &config, true).await?;
         let (slot, claim) =
             Slot::resolve(&mut control, &mut replication, &mut checkpoint, &owner).await?;
@@ -239,6 +243,8 @@ impl<'a> Session<'a> {
         session.enable_failover().await?;
         session.detect_migrations().await?;
         session.checkpoint.follow_exclusions().await?;
+        session.detect_unpublished_changes().await?;
+        session.checkpoint.note_removals(&mut session.control, &session.changes).await?;
         Ok(session)
     }
 
@@ -292,7 +298,7 @@ impl<'a> Session<'a> {
         let tables = system_catalogs::tables(&mut self.control, self.publications.scope()).await?;
         self.checkpoint.pending =
             tables.iter().filter(|it| it.is_logged).map(|it| it.oid).collect();
-        self.checkpoint.position = Some(WalPosition { end: snapshot.lsn, ..Default::default() });
+        self.checkpoint.position = Some(WalPosition::of_new_slot(snapshot.lsn));
         self.checkpoint.save().await?;
         let (config, changes, publications) = (&self.config, &self.changes, &self.publications);
         let reader = SnapshotReader { config, changes, publications, snapshot: &snapshot.name };

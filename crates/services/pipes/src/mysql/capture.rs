@@ -3,31 +3,35 @@
 //! | event | action |
 //! |---|---|
 //! | GTID | opens a transaction; after connecting, the first must be the position's last |
-//! | rows | records, unless they were written before; those of an XA transaction are held |
+//! | rows | records, unless they were written before; they are held until the transaction ends |
+//! | `ROLLBACK`, `ROLLBACK TO` | discards held records, or else requests a snapshot |
 //! | statement | `TRUNCATE` gives a record, and one that changes rows requests a snapshot |
 //! | XA prepare | closes the transaction, and keeps its records until `XA COMMIT` |
-//! | commit, or a statement without `BEGIN` | closes the transaction |
+//! | commit, or a statement without `BEGIN` | closes the transaction, and releases its records |
 
+mod renames;
+mod uncommitted;
 mod unlogged;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::column_types::{ColumnDefinition, ColumnType, UnsupportedTable};
+use self::uncommitted::HeldRecords;
+use super::column_types::{ColumnDefinition, ColumnType, UnsupportedTable, encoding};
 use super::definitions::TableDefinition;
 use super::envelope::{BinlogOrigin, MySqlEnvelope, RecordBuilder};
 use super::events::{BinlogError, BinlogEvent, EventBody, RowOperation};
 use super::foreign_keys::{ForeignKeys, TableName, table_name};
 use super::gtid::GtidSet;
-use super::indirect_writers::IndirectWriters;
 use super::progress::{BinlogPosition, LastTransaction, TableStates};
 use super::rows::RowDecoder;
 use super::statements::{self, Effect};
 use super::table_map::{self, LoggedColumn};
+use super::tokens::tokens;
 use crate::pipe_record::Item;
 use crate::postgres::Column;
 
-/// The memory for the records of uncommitted XA transactions. Beyond it, and after a restart, the
-/// commit requests a snapshot instead.
+/// The memory for the records of uncommitted transactions. A larger transaction is written as it
+/// arrives, and a rollback in it requests a snapshot. So does the commit of a larger XA transaction.
 const HELD_BYTES_MAX: usize = 16 << 20;
 
 /// The estimated memory of a record besides its value.
@@ -53,14 +57,11 @@ pub struct BinlogCapture {
     pub unconfirmed_ddl: Option<GtidSet>,
     /// The foreign keys, unless the binlog has their changes.
     pub foreign_keys: Option<ForeignKeys>,
-    /// Whether the caller must read `foreign_keys` and `indirect_writers` again before the next
-    /// transaction.
+    /// Whether the caller must read `foreign_keys` again before the next transaction.
     pub are_dependencies_stale: bool,
     /// The number of rows that a table has unless a cascade has deleted some. The caller starts each
     /// count at a snapshot.
     pub row_counts: BTreeMap<String, usize>,
-    /// The views and the tables with triggers. A statement on one can change any table.
-    pub indirect_writers: IndirectWriters,
     /// The declared columns of the tables, as of `position`. The caller sets them at a snapshot.
     pub definitions: BTreeMap<String, TableDefinition>,
     charsets: BTreeMap<usize, String>,
@@ -106,12 +107,17 @@ struct OpenTransaction {
     /// The parents of cascading foreign keys by the binlog's ID, with their columns if those matter.
     parents: BTreeMap<u64, (TableName, Option<Vec<LoggedColumn>>)>,
     changed: BTreeSet<String>,
-    /// The records of an XA transaction, or `None` once they are incomplete.
-    held: Option<Vec<Item>>,
+    /// Its records, or `None` once they are too many.
+    held: Option<HeldRecords>,
 }
 
 fn size(items: &[Item]) -> usize {
     items.iter().map(|item| RECORD_BYTES + item.bytes().map_or(0, |it| it.len())).sum()
+}
+
+/// The name at the end of `text`, in lower case. The server quotes it as the session asks.
+fn savepoint_name(text: &str) -> String {
+    tokens(text).last().and_then(|token| token.name()).unwrap_or_default().to_lowercase()
 }
 
 impl BinlogCapture {
@@ -128,7 +134,6 @@ impl BinlogCapture {
             foreign_keys: None,
             are_dependencies_stale: false,
             row_counts: BTreeMap::new(),
-            indirect_writers: IndirectWriters::default(),
             definitions: BTreeMap::new(),
             charsets,
             server,
@@ -207,6 +212,9 @@ impl BinlogCapture {
                 let outside = BinlogError::Gap("the binlog has a change outside a transaction");
                 let mut open = self.open.take().ok_or(outside)?;
                 if self.within(&mut open, event, now_ms) {
+                    if let Some(held) = open.held.filter(|held| !held.items.is_empty()) {
+                        self.emit(held.items, now_ms);
+                    }
                     self.position.advance(LastTransaction { events: None, ..open.identity });
                     self.batch.boundary = Some(self.batch.items.len());
                 } else {
@@ -248,13 +256,13 @@ impl BinlogCapture {
             maps: BTreeMap::new(),
             parents: BTreeMap::new(),
             changed: BTreeSet::new(),
-            held: Some(Vec::new()),
+            held: (written == 0).then(HeldRecords::default),
         })
     }
 
-    /// Moves the position into a transaction that has records, so that a batch may end there.
+    /// Moves the position into a transaction whose records are not held, so that a batch may end there.
     fn note_progress(&mut self, open: &OpenTransaction) {
-        if open.events > open.written && !open.is_xa && !open.changed.is_empty() {
+        if open.events > open.written && open.held.is_none() && !open.is_xa {
             let events = Some(open.events);
             self.position.advance(LastTransaction { events, ..open.identity.clone() });
         }
@@ -286,13 +294,20 @@ impl BinlogCapture {
                 }
                 false
             }
-            EventBody::Query { database, text } => {
-                self.statement(open, event, database, text, now_ms)
+            EventBody::Query { database, text, collation } => {
+                let (text, is_certain) = self.decode(text, *collation);
+                if is_new && !is_certain {
+                    self.change_by_unreadable_statement();
+                }
+                self.statement(open, event, database, &text, now_ms)
             }
             EventBody::XaPrepare { xid, is_one_phase } => {
                 if is_new && !open.changed.is_empty() {
                     self.position.prepared.insert(xid.clone(), std::mem::take(&mut open.changed));
-                    self.held.extend(open.held.take().map(|items| (xid.clone(), items)));
+                    if let Some(HeldRecords { items, .. }) = open.held.take() {
+                        self.held_bytes += size(&items);
+                        self.held.insert(xid.clone(), items);
+                    }
                     if *is_one_phase {
                         self.end_xa(xid, true, now_ms);
                     }
@@ -300,6 +315,21 @@ impl BinlogCapture {
                 true
             }
             _ => true,
+        }
+    }
+
+    /// Decodes a statement, and returns whether its names are certain. The server writes some
+    /// statements itself, in UTF-8 whatever the event says, so text that is valid both ways is not.
+    fn decode(&self, text: &[u8], collation: Option<usize>) -> (String, bool) {
+        let charset = collation.and_then(|id| self.charsets.get(&id));
+        match (charset.and_then(|name| encoding(name)), str::from_utf8(text)) {
+            (_, Ok(text)) if text.is_ascii() => (text.to_owned(), true),
+            (Some(encoding), as_utf8) => {
+                let (decoded, has_errors) = encoding.decode_without_bom_handling(text);
+                let is_ambiguous = as_utf8.is_ok_and(|it| it != decoded);
+                (decoded.into_owned(), !has_errors && !is_ambiguous)
+            }
+            (None, _) => (String::from_utf8_lossy(text).into_owned(), false),
         }
     }
 
@@ -384,15 +414,28 @@ impl BinlogCapture {
             .columns
             .insert(table.clone(), visible.map(|it| it.definition.portable()).collect());
 
-        if !open.is_xa {
-            return self.emit(items, now_ms);
+        let Some(held) = &mut open.held else {
+            if !open.is_xa {
+                self.emit(items, now_ms);
+            }
+            return;
+        };
+        held.extend(items);
+        let prepared_bytes = if open.is_xa { self.held_bytes } else { 0 };
+        if let Some(held) = open.held.take_if(|held| held.bytes + prepared_bytes > HELD_BYTES_MAX)
+            && !open.is_xa
+        {
+            self.emit(held.items, now_ms);
         }
-        if let Some(held) = &mut open.held {
-            self.held_bytes += size(&items);
-            held.extend(items);
-            if self.held_bytes > HELD_BYTES_MAX {
-                self.held_bytes = self.held_bytes.saturating_sub(size(held));
-                open.held = None;
+    }
+
+    /// Processes a `ROLLBACK`, which may name a `savepoint`.
+    fn roll_back(&mut self, open: &mut OpenTransaction, savepoint: Option<&str>) {
+        let is_undone = open.held.as_mut().is_some_and(|held| held.roll_back(savepoint));
+        for table in &open.changed {
+            self.row_counts.remove(table);
+            if !is_undone {
+                self.tables.request_snapshot(table, "changes in the binlog were rolled back");
             }
         }
     }
@@ -444,19 +487,19 @@ impl BinlogCapture {
             self.end_xa(&xid.to_ascii_lowercase(), true, now_ms);
         } else if let Some(xid) = text.strip_prefix("XA ROLLBACK ") {
             self.end_xa(&xid.to_ascii_lowercase(), false, now_ms);
+        } else if let Some(name) = text.strip_prefix("SAVEPOINT ") {
+            open.held.iter_mut().for_each(|held| held.set_savepoint(savepoint_name(name)));
         } else if text.starts_with("ROLLBACK") {
-            for table in &open.changed {
-                self.tables.request_snapshot(table, "changes in the binlog were rolled back");
-            }
+            let savepoint = (text != "ROLLBACK").then(|| savepoint_name(text));
+            self.roll_back(open, savepoint.as_deref());
         } else {
             self.note_definition_change(open, text);
             // Such a server may log the name in another case than the statement has.
-            let own = self.envelope.database.as_str();
-            let database = if self.is_same_name(database, own) { own } else { database };
-            if !open.has_begun {
-                self.indirect_writers.follow(text, database, own);
-            }
-            let effect = statements::effect(text, database, own);
+            let own = self.envelope.database.clone();
+            let database = if self.is_same_name(database, &own) { &own } else { database };
+            self.follow_renames(text, database);
+            self.follow_logged_statement(text, database, open.has_begun);
+            let effect = statements::effect(text, database, &own);
             self.apply(effect, open, event, now_ms);
         }
         is_last
@@ -476,7 +519,7 @@ impl BinlogCapture {
                 self.row_counts.insert(table, 0);
             }
             Effect::Alters(table, clauses) => self.alter(&table, &clauses),
-            Effect::Changes(tables) => self.change_without_rows(&tables, open.has_begun),
+            Effect::Changes(tables) => self.change_without_rows(&tables),
         }
     }
 }

@@ -11,7 +11,6 @@ pub struct ColumnDefinition {
     pub name: String,
     /// Whether the column is part of the primary key.
     pub is_key: bool,
-    pub(super) is_nullable: bool,
     pub(super) of: ColumnType,
 }
 
@@ -43,6 +42,11 @@ pub enum UnsupportedTable {
     /// `source.exclude.columns` matches this key column.
     #[error("column {0} is in its key: remove it from source.exclude.columns")]
     ExcludedKey(String),
+    /// A cascade can reach the table through this one, whose foreign keys the user may not read.
+    #[error(
+        "a cascade can reach it through table {0}, which the user may not read: grant SELECT on it"
+    )]
+    HiddenParent(String),
 }
 
 /// Time types hold their number of fractional digits.
@@ -105,12 +109,12 @@ pub(super) fn encoding(charset: &str) -> Option<&'static Encoding> {
 impl ColumnDefinition {
     /// The fields of `information_schema.COLUMNS` that [`Self::of_catalog`] takes.
     pub const CATALOG_FIELDS: &'static str = "COLUMN_NAME, DATA_TYPE, COLUMN_TYPE, \
-        CHARACTER_SET_NAME, COLUMN_KEY, IS_NULLABLE, \
+        CHARACTER_SET_NAME, COLUMN_KEY, \
         COALESCE(DATETIME_PRECISION, NUMERIC_PRECISION), NUMERIC_SCALE";
 
     /// Reads a row of the catalog. The error says why the column cannot be captured.
-    pub fn of_catalog(fields: &[String; 8]) -> Result<Self, UnsupportedTable> {
-        let [name, data_type, full_type, charset, key, nullable, precision, scale] = fields;
+    pub fn of_catalog(fields: &[String; 7]) -> Result<Self, UnsupportedTable> {
+        let [name, data_type, full_type, charset, key, precision, scale] = fields;
         if !charset.is_empty() && encoding(charset).is_none() {
             return Err(UnsupportedTable::Charset {
                 column: name.clone(),
@@ -156,7 +160,7 @@ impl ColumnDefinition {
             "inet4" | "inet6" => ColumnType::Inet,
             _ => return Err(unsupported()),
         };
-        Ok(Self { name: name.clone(), is_key: key == "PRI", is_nullable: nullable == "YES", of })
+        Ok(Self { name: name.clone(), is_key: key == "PRI", of })
     }
 
     /// The expression with which a snapshot selects the column.

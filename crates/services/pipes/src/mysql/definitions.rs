@@ -140,8 +140,6 @@ impl DeclaredColumn {
     /// Whether every value of `old` stays the same in this column, and in change events.
     fn holds(&self, old: &Self) -> bool {
         let gains = |attribute| self.is(attribute) && !old.is(attribute);
-        // Events have a zero date as null, or as 1970 if the column is `NOT NULL`.
-        let is_date = self.kind.starts_with("date") || self.kind == "timestamp";
         let has_characters = self.charset == old.charset
             || self.charset == UNICODE && !matches!(old.charset.as_str(), "" | "binary");
         if [Attribute::Unsigned, Attribute::NotNull, Attribute::AutoIncrement]
@@ -149,7 +147,6 @@ impl DeclaredColumn {
             .any(gains)
             || self.is(Attribute::Other)
             || old.is(Attribute::Other)
-            || is_date && self.is(Attribute::NotNull) != old.is(Attribute::NotNull)
             || !has_characters
         {
             return false;
@@ -282,7 +279,8 @@ mod tests {
     fn only_a_migration_that_can_change_values_needs_a_snapshot() {
         let harmless = "MODIFY v varchar(40) COMMENT 'not null' AFTER id; CHANGE v `v` text; \
             MODIFY v varchar(20) COLLATE utf8mb4_bin DEFAULT 'x'; MODIFY e enum('a','c','b'); \
-            MODIFY e varchar(5); MODIFY id bigint NOT NULL; MODIFY u bigint; MODIFY t longtext; \
+            MODIFY e varchar(5); MODIFY id bigint NOT NULL; MODIFY u bigint; MODIFY at datetime; \
+            MODIFY t longtext; \
             MODIFY d numeric(9,2); ADD COLUMN IF NOT EXISTS n int; ADD n timestamp NULL; \
             ADD (timestamp int, m text); CONVERT TO CHARACTER SET utf8mb4; DROP CONSTRAINT c; \
             DEFAULT CHARSET = ascii; ADD CONSTRAINT c CHECK (v IS NOT NULL)";
@@ -290,7 +288,7 @@ mod tests {
             MODIFY w varchar(90); MODIFY v varchar(40), CHARSET ascii; MODIFY v varbinary(90); \
             MODIFY e enum('a','B'); MODIFY u int; MODIFY id int unsigned NOT NULL; MODIFY g int; \
             MODIFY u bigint unsigned; MODIFY d decimal(9,1); MODIFY t text CHARSET utf8mb4; \
-            MODIFY at date NOT NULL; MODIFY at datetime; MODIFY unknown int; CHANGE v x text; \
+            MODIFY at date NOT NULL; MODIFY unknown int; CHANGE v x text; \
             ADD n timestamp; ADD n serial; ADD n int AS (u); ADD (n int, m int DEFAULT -1); \
             ADD SYSTEM VERSIONING; CONVERT TO CHARSET ascii; MODIFY id int NOT NULL AUTO_INCREMENT";
 

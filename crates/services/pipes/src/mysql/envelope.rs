@@ -24,6 +24,8 @@ pub struct MySqlEnvelope {
 pub(super) struct EncodedRow {
     key: Option<Bytes>,
     object: Vec<u8>,
+    /// Whether an invalid date has become a null in the key, which other rows could then share.
+    has_null_key: bool,
 }
 
 impl EncodedRow {
@@ -43,7 +45,11 @@ impl EncodedRow {
             out
         };
         let has_key = cells.iter().any(|(column, _)| column.is_key);
-        Self { key: has_key.then(|| Bytes::from(object(true))), object: object(false) }
+        Self {
+            key: has_key.then(|| Bytes::from(object(true))),
+            object: object(false),
+            has_null_key: cells.iter().any(|(column, value)| column.is_key && value.is_null()),
+        }
     }
 }
 
@@ -148,6 +154,9 @@ impl RecordBuilder {
             key: after.or(before).and_then(|it| it.key.clone()),
             value: Payload::Bytes(out.into()),
             timestamp_ms: *now_ms,
+            parse_error: after.or(before).filter(|row| row.has_null_key).map(|_| {
+                "the row's key has a zero or invalid date: give the row a valid one".to_owned()
+            }),
             ..Item::default()
         }
     }

@@ -63,9 +63,11 @@ pub(super) enum EventBody {
         is_open: bool,
         is_xa: bool,
     },
+    /// `text` is in the character set of the `collation` ID, if the event names one.
     Query {
         database: String,
-        text: String,
+        text: Vec<u8>,
+        collation: Option<usize>,
     },
     TableMap {
         id: u64,
@@ -188,12 +190,36 @@ fn query(kind: u8, mut cursor: PacketCursor<'_>) -> Option<EventBody> {
     let database_bytes = cursor.size(1)?;
     cursor.bytes(2)?;
     let status_bytes = cursor.size(2)?;
+    let collation = client_collation(PacketCursor(cursor.bytes(status_bytes)?));
     // `LOAD DATA` has 13 more bytes, which describe its file.
-    cursor.bytes(status_bytes + if kind == 18 { 13 } else { 0 })?;
+    cursor.bytes(if kind == 18 { 13 } else { 0 })?;
     let database = lossy(cursor.bytes(database_bytes)?);
     cursor.byte()?;
-    let text = if kind == 165 { lossy(&inflate(cursor)?) } else { lossy(cursor.0) };
-    Some(EventBody::Query { database, text })
+    let text = if kind == 165 { inflate(cursor)? } else { cursor.0.to_vec() };
+    Some(EventBody::Query { database, text, collation })
+}
+
+/// Finds the client's character set among the status variables of a statement. Each has a code and
+/// a value, and both servers write only these before it:
+///
+/// | code | value |
+/// |---|---|
+/// | 0 | 4 bytes of flags |
+/// | 1 | 8 bytes of `sql_mode` |
+/// | 6 | the catalog, after its length in 1 byte |
+/// | 3 | 4 bytes of `AUTO_INCREMENT` settings |
+/// | 4 | 2 bytes each for the collations of the client, the connection and the server |
+fn client_collation(mut status: PacketCursor<'_>) -> Option<usize> {
+    loop {
+        let length = match status.byte()? {
+            0 | 3 => 4,
+            1 => 8,
+            6 => status.size(1)?,
+            4 => return status.size(2),
+            _ => return None,
+        };
+        status.bytes(length)?;
+    }
 }
 
 fn table_map(body: &Bytes) -> Option<EventBody> {

@@ -36,6 +36,10 @@ pub struct ForeignKeys {
     cascading: BTreeMap<TableName, Vec<ForeignKey>>,
     /// The names of all constraints, with their tables.
     constraints: BTreeSet<(TableName, String)>,
+    /// The parents in `cascading`, as the server spells them.
+    parents: BTreeSet<(String, String)>,
+    /// Those of them whose own keys are unknown.
+    hidden: BTreeSet<TableName>,
 }
 
 fn names(tokens: &[Token]) -> BTreeSet<String> {
@@ -44,12 +48,12 @@ fn names(tokens: &[Token]) -> BTreeSet<String> {
 
 impl ForeignKey {
     /// Parses a constraint of `child`. Returns its parent too, or `None` if it has no action.
-    fn parse(child: &TableName, element: &[Token]) -> Option<(TableName, Self)> {
+    fn parse(child: (&str, &str), element: &[Token]) -> Option<((String, String), Self)> {
         let [_, columns, rest] = parenthesized(element).filter(|it| has(it[0], "FOREIGN"))?;
         let [parent, referenced, actions] = parenthesized(rest)?;
         let parent = match parent {
-            [_, database, _, table] => table_name(database.name()?, table.name()?),
-            _ => table_name(&child.0, parent.last()?.name()?),
+            [_, database, _, table] => (database.name()?.to_owned(), table.name()?.to_owned()),
+            _ => (child.0.to_owned(), parent.last()?.name()?.to_owned()),
         };
 
         let does = |event: &str, action: &str| {
@@ -59,8 +63,8 @@ impl ForeignKey {
         let on_delete = does("DELETE", "CASCADE").then_some(RowEffect::Delete);
         let on_delete = on_delete.or_else(|| does("DELETE", "SET").then(update));
         let on_update = does("UPDATE", "CASCADE SET").then(update);
-        let key =
-            Self { child: child.clone(), referenced: names(referenced), on_delete, on_update };
+        let child = table_name(child.0, child.1);
+        let key = Self { child, referenced: names(referenced), on_delete, on_update };
         (key.on_delete.is_some() || key.on_update.is_some()).then_some((parent, key))
     }
 }
@@ -74,8 +78,9 @@ impl ForeignKeys {
         for element in list(elements).filter(|it| has(it, "CONSTRAINT")) {
             let name = element.get(1).and_then(Token::name).unwrap_or_default();
             self.constraints.insert((child.clone(), name.to_lowercase()));
-            if let Some((parent, key)) = ForeignKey::parse(&child, element) {
-                self.cascading.entry(parent).or_default().push(key);
+            if let Some((parent, key)) = ForeignKey::parse((database, table), element) {
+                self.cascading.entry(table_name(&parent.0, &parent.1)).or_default().push(key);
+                self.parents.insert(parent);
             }
         }
     }
@@ -84,6 +89,26 @@ impl ForeignKeys {
     pub fn can_change(&self, database: &str, table: &str) -> bool {
         let name = table_name(database, table);
         self.cascading.values().flatten().any(|key| key.child == name)
+    }
+
+    /// The database and the name of each table whose changes can cascade.
+    pub fn parents(&self) -> impl Iterator<Item = &(String, String)> {
+        self.parents.iter()
+    }
+
+    /// Notes that the keys of a parent cannot be read, so that any change may cascade through it.
+    pub fn hide(&mut self, database: &str, table: &str) {
+        self.hidden.insert(table_name(database, table));
+    }
+
+    /// A hidden parent, as `DATABASE.TABLE`, through which a cascade can reach a table.
+    pub fn hidden_ancestor(&self, database: &str, table: &str) -> Option<String> {
+        let name = table_name(database, table);
+        let reaches = |parent: &&TableName| {
+            let reached = self.reach((*parent).clone(), RowEffect::Unknown, |_| false);
+            reached.iter().any(|(child, _)| *child == name)
+        };
+        self.hidden.iter().find(reaches).map(|(database, table)| format!("{database}.{table}"))
     }
 
     pub(super) fn is_parent(&self, table: &TableName) -> bool {
@@ -151,6 +176,10 @@ mod tests {
             let key = format!("CONSTRAINT `k` FOREIGN KEY (`of`) REFERENCES {reference}");
             keys.add(("shop", table), &format!("CREATE TABLE `{table}` (`of` int(11), {key})"));
         }
+
+        keys.hide("other", "Hosts");
+        let hidden = ["tags", "bills"].map(|table| keys.hidden_ancestor("shop", table));
+        assert_eq!(hidden, [Some("other.hosts".to_owned()), None]);
 
         let update = |column: &str| RowEffect::Update([column.to_owned()].into());
         for (database, table, effect, empty, expected) in [

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::gtid::GtidSet;
 use crate::exclusions::Exclusions;
+use crate::renames::Renames;
 
 /// How far the binlog is in topics.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -93,9 +94,18 @@ pub struct TableStates {
     /// The tables that a foreign key may have changed since their last snapshot began.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub cascades: BTreeMap<String, Cascade>,
-    /// The tables that a statement has changed, until the source knows whether they have triggers.
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    /// The tables whose triggers may have run without release 0.5 reading their targets again.
+    #[serde(default, skip_serializing)]
     pub unseen_triggers: BTreeSet<String>,
+    /// The renamed columns of each table, in lower case.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub renamed_columns: BTreeMap<String, Renames>,
+    /// The current names of the renamed tables that have a topic.
+    #[serde(default, skip_serializing_if = "Renames::is_empty")]
+    pub renamed_tables: Renames,
+    /// The transactions that a MariaDB server has replicated without logging them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unlogged_replication: Option<String>,
     /// The exclusions with which the topics are written.
     #[serde(default, skip_serializing_if = "Exclusions::is_empty")]
     pub exclusions: Exclusions,

@@ -62,7 +62,7 @@ fn value_of(column: &ColumnDefinition, cell: Cell, invalid_dates: &mut BTreeSet<
         Cell::Value(value) => value,
         Cell::InvalidDate => {
             invalid_dates.insert(column.name.clone());
-            column.date_substitute()
+            Value::Null
         }
     }
 }

@@ -68,6 +68,36 @@ pub(super) fn effect(text: &str, default: &str, database: &str) -> Effect {
     if is_harmless { Effect::None } else { Effect::Changes(names(rest)) }
 }
 
+/// Whether `text`, which ran with the default database `default`, is a statement that was logged
+/// instead of its rows, and that runs in `database` or names it. Its triggers, views and stored
+/// functions can then have changed any table there.
+///
+/// `pt-table-checksum` logs statements on purpose, and writes only its own table.
+pub(super) fn may_write(text: &str, default: &str, database: &str, has_begun: bool) -> bool {
+    let tokens = tokens(text);
+    let [verb, rest @ ..] = &tokens[..] else { return false };
+    let is_logged_dml = match verb.is("CREATE") {
+        true => {
+            skip(rest, "OR REPLACE TEMPORARY").first().is_some_and(|it| it.is("TABLE"))
+                && has(rest, "SELECT")
+        }
+        false => has_begun && !verb.is("SAVEPOINT RELEASE DROP ALTER RENAME TRUNCATE"),
+    };
+
+    let target = split_target(skip(skip(rest, MODIFIERS), "FROM")).0;
+    let is_checksum = match target {
+        [owner, _, _] if owner.name() == Some("percona") => true,
+        _ => target.last().and_then(Token::name).is_some_and(|name| name.ends_with("checksums")),
+    };
+    let is_named = |pair: &[Token; 2]| {
+        pair[1] == Token::Symbol('.')
+            && pair[0].name().is_some_and(|name| name.eq_ignore_ascii_case(database))
+    };
+    is_logged_dml
+        && !is_checksum
+        && (default.eq_ignore_ascii_case(database) || tokens.array_windows().any(is_named))
+}
+
 /// Splits `tokens` after their first table, which may have its database.
 pub(super) fn split_target(tokens: &[Token]) -> (&[Token], &[Token]) {
     let length = if tokens.get(1) == Some(&Token::Symbol('.')) { 3 } else { 1 };
@@ -145,5 +175,21 @@ mod tests {
         }
         assert_eq!(effect("truncate shop.`a``b`", "", "shop"), Effect::Truncates("a`b".into()));
         assert_eq!(effect("DROP SCHEMA IF EXISTS shop", "", "shop"), Effect::DropsDatabase);
+    }
+
+    #[test]
+    fn a_logged_statement_can_write_any_table_of_the_databases_that_it_uses() {
+        for (text, default, expected) in [
+            ("SELECT `shop`.`bump`()", "other", true),
+            ("UPDATE other.t SET n = bump()", "shop", true),
+            ("CREATE TABLE copy AS SELECT bump()", "shop", true),
+            ("UPDATE t SET n = 1", "other", false),
+            ("REPLACE INTO `percona`.`checksums` SELECT count(*) FROM `shop`.`t`", "shop", false),
+            ("UPDATE tools.checksums SET chunk_time = 1", "shop", false),
+            ("CREATE TABLE `copy` (`n` int)", "shop", false),
+            ("DROP TEMPORARY TABLE IF EXISTS `t`", "shop", false),
+        ] {
+            assert_eq!(may_write(text, default, "shop", true), expected, "{text}");
+        }
     }
 }

@@ -114,7 +114,7 @@ pub(super) fn columns(
     let mut cursor = PacketCursor(event);
     let types = cursor.packed_bytes()?;
     let parameters = PacketCursor(cursor.packed_bytes()?);
-    let nullable = cursor.bytes(types.len().div_ceil(8))?;
+    cursor.bytes(types.len().div_ceil(8))?;
     let mut fields = BTreeMap::new();
     while let Some(kind) = cursor.byte() {
         fields.insert(kind, cursor.packed_bytes()?);
@@ -145,7 +145,7 @@ pub(super) fn columns(
         let (of, storage) = parser.column(*code)?;
         let is_internal = flavor == MySqlFlavor::MariaDb && name.starts_with("DB_ROW_HASH_");
         let is_key = keys.contains(&index);
-        let definition = ColumnDefinition { name, is_key, is_nullable: bit(nullable, index), of };
+        let definition = ColumnDefinition { name, is_key, of };
         columns.push(LoggedColumn { definition, storage, is_internal });
     }
     Some(columns)

@@ -8,7 +8,7 @@ use keld_types::base64;
 use serde_json::{Value, json};
 
 use super::binary_json;
-use super::column_types::{ColumnDefinition, ColumnType};
+use super::column_types::ColumnType;
 use super::cursor::{PacketCursor, lossy, uuid_text};
 use super::table_map::{LoggedColumn, Storage};
 
@@ -21,16 +21,6 @@ pub(super) enum Cell {
     Value(Value),
     /// A date that no calendar has, such as `0000-00-00` or `2026-02-31`.
     InvalidDate,
-}
-
-impl ColumnDefinition {
-    /// The value that Debezium emits for an invalid date: null, or else the Unix epoch.
-    pub(super) fn date_substitute(&self) -> Value {
-        match self.is_nullable {
-            true => Value::Null,
-            false => instant(self.of, 0, 0).unwrap_or_default(),
-        }
-    }
 }
 
 /// Reads a value that is not null from a row event.
@@ -118,7 +108,7 @@ fn fraction_us(cursor: &mut PacketCursor<'_>, digits: u8) -> Option<i64> {
     Some(cursor.big(digits.div_ceil(2).into())?.cast_signed() * fraction_unit_us(digits))
 }
 
-/// Converts the result of [`ColumnDefinition::select_expression`] in a UTC session.
+/// Converts the result of [`select_expression`](super::ColumnDefinition::select_expression) in a UTC session.
 pub(super) fn of_snapshot(of: ColumnType, bytes: &[u8]) -> Option<Cell> {
     let text = || std::str::from_utf8(bytes).ok();
     let value: Value = match of {

@@ -17,6 +17,8 @@ pub struct GeneratedColumn {
     pub expression: String,
     /// The columns that the expression reads.
     pub inputs: Vec<TypedColumn>,
+    /// Whether `expression` instead reads the stored value from the row whose key is `inputs`.
+    pub is_lookup: bool,
 }
 
 /// The result of [`GeneratedColumn::prepare`].
@@ -61,7 +63,8 @@ impl GeneratedColumn {
         let sql = (!needed.is_empty()).then(|| {
             let rows = needed.iter().map(|index| (*index, &events[*index]["after"]));
             let from = typed_rows(&self.inputs, rows);
-            format!("SELECT xmin, ({})::{} FROM {from} AS t", self.expression, self.column.sql_type)
+            let cast = if self.is_lookup { "" } else { &format!("::{}", self.column.sql_type) };
+            format!("SELECT xmin, ({}){cast} FROM {from} AS t", self.expression)
         });
         GeneratedQuery { sql, has_unknown_values }
     }

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use super::Type;
+use crate::renames::Renames;
 
 /// What PostgreSQL's catalogs say about a table at one time.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -21,6 +22,12 @@ pub struct TableShape {
     /// The names of the columns that the table has lost. A copy may still have their values.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub former_columns: BTreeSet<String>,
+    /// The current names of those among them that were renamed.
+    #[serde(default, skip_serializing_if = "Renames::is_empty")]
+    pub renamed_columns: Renames,
+    /// The OID of the table that had this name, if it was renamed and no table has taken the name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub renamed_table: Option<u32>,
 }
 
 /// A row of `pg_attribute`.
@@ -71,14 +78,38 @@ pub enum Migration {
     /// A transaction may have given two rows the same key for a moment.
     #[error("rows swapped or shifted a deferrable key")]
     KeyShared,
+    /// PostgreSQL has counted updates or deletes that it does not publish.
+    #[error("rows were updated or deleted without events")]
+    RowsChanged,
 }
 
 impl TableShape {
-    /// Sets `former_columns` from the previous shape of the table with this name.
+    /// Sets `former_columns` and `renamed_columns` from the previous shape of the table with this name.
     pub fn inherit_former_columns(&mut self, old: &Self) {
         let names = old.columns.iter().map(|it| &it.name).chain(&old.former_columns);
         let lost = names.filter(|name| self.columns.iter().all(|it| it.name != **name));
         self.former_columns = lost.cloned().collect();
+
+        if self.oid == old.oid {
+            let mut renames = old.renamed_columns.clone();
+            renames.apply(&self.renames_since(old));
+            renames.forget(|name| self.has_column(name));
+            self.renamed_columns = renames;
+        }
+    }
+
+    /// The old and the new name of each column that was renamed since `old`, a shape of this table.
+    pub fn renames_since(&self, old: &Self) -> Vec<(String, String)> {
+        let rename = |before: &ColumnShape| {
+            let now = self.columns.iter().find(|it| it.number == before.number)?;
+            (now.name != before.name).then(|| (before.name.clone(), now.name.clone()))
+        };
+        old.columns.iter().filter_map(rename).collect()
+    }
+
+    /// Whether the table has a column with this name.
+    pub fn has_column(&self, name: &str) -> bool {
+        self.columns.iter().any(|column| column.name == name)
     }
 
     /// The migration since `old` after which the table must be read again, if there was one.
@@ -174,5 +205,12 @@ mod tests {
         let reused = after(&added, &[(1, "id"), (3, "other"), (4, "name")]);
         assert_eq!(reused.migration_since(&added), Some(Migration::ColumnReused("name".into())));
         assert!(reused.former_columns.is_empty());
+    }
+
+    #[test]
+    fn a_renamed_column_differs_from_one_that_is_dropped_while_another_is_added() {
+        let first = after(&TableShape::default(), &[(1, "a"), (2, "b")]);
+        let second = after(&first, &[(1, "c"), (3, "d")]);
+        assert_eq!(["a", "b"].map(|it| second.renamed_columns.get(it)), [Some("c"), None]);
     }
 }

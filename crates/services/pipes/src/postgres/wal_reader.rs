@@ -30,6 +30,22 @@ pub struct WalPosition {
     /// The last transaction that had changes and was fully written. Earlier releases did not store it.
     #[serde(default)]
     pub last: Option<Commit>,
+    /// The source confirms no LSN after this one before it has stored it here. It is after `end` if
+    /// the WAL in between has only changes of other tables. Release 0.5 did not store it.
+    #[serde(default)]
+    pub confirmed: Option<u64>,
+}
+
+impl WalPosition {
+    /// The position of a new replication slot that starts at `lsn`.
+    pub fn of_new_slot(lsn: u64) -> Self {
+        Self { end: lsn, confirmed: Some(lsn), ..Self::default() }
+    }
+
+    /// The LSN before which no transaction has unwritten changes.
+    pub fn reached(&self) -> u64 {
+        self.end.max(self.confirmed.unwrap_or_default())
+    }
 }
 
 /// Identifies a transaction, even across a restore that makes the server reuse LSNs.
@@ -128,6 +144,8 @@ pub struct WalReader {
     transaction: Option<OpenTransaction>,
     has_resumed: bool,
     confirmed: u64,
+    /// The newest LSN of a keepalive before which all changes were written.
+    idle_lsn: u64,
     must_confirm: bool,
     deferrable_tables: BTreeSet<u32>,
 }
@@ -142,7 +160,7 @@ impl WalReader {
     /// last written transaction if the server has no record of its confirmation.
     pub fn new(position: WalPosition, expected: Option<Commit>, end_lsn: u64) -> Self {
         let batch = WalBatch { position, ..WalBatch::default() };
-        Self { batch, end_lsn, expected, confirmed: position.end, ..Self::default() }
+        Self { batch, end_lsn, expected, confirmed: position.reached(), ..Self::default() }
     }
 
     /// The LSN at which the server must start the stream.
@@ -216,14 +234,14 @@ impl WalReader {
             return Ok(Some(self.stop()));
         }
         if !self.is_dirty {
-            self.confirmed = self.confirmed.max(lsn);
+            self.idle_lsn = self.idle_lsn.max(lsn);
         }
         Ok(None)
     }
 
     fn stop(&mut self) -> WalEffect {
-        let last = self.batch.position.last;
-        self.batch.position = WalPosition { end: self.end_lsn, last, at: 0, changes: 0 };
+        self.batch.position =
+            WalPosition { end: self.end_lsn, at: 0, changes: 0, ..self.batch.position };
         WalEffect::Stop
     }
 
@@ -304,7 +322,7 @@ impl WalReader {
             self.is_dirty = true;
         }
         let last = transaction.map(|it| it.commit).or(position.last);
-        self.batch.position = WalPosition { end, last, at: 0, changes: 0 };
+        self.batch.position = WalPosition { end, last, at: 0, changes: 0, ..position };
     }
 
     /// Whether the batch should be written now, because it has reached a limit, or because the
@@ -314,12 +332,19 @@ impl WalReader {
         self.is_dirty && (is_full || is_idle && self.transaction.is_none())
     }
 
+    /// Whether the batch should be written even without records, so that the next confirmation, which
+    /// is due or `is_forced`, releases the WAL of other tables.
+    pub fn has_idle_progress(&self, is_forced: bool) -> bool {
+        self.idle_lsn > self.confirmed && (self.must_confirm || is_forced)
+    }
+
     /// Returns the batch. The caller must write it before it sends the next confirmation.
     pub fn take_batch(&mut self) -> WalBatch {
+        self.confirmed = self.batch.position.reached().max(self.idle_lsn);
+        self.batch.position.confirmed = Some(self.confirmed);
         let position = self.batch.position;
         self.batch_bytes = 0;
         self.is_dirty = false;
-        self.confirmed = self.confirmed.max(position.end);
         self.must_confirm = true;
         std::mem::replace(&mut self.batch, WalBatch { position, ..WalBatch::default() })
     }
@@ -405,6 +430,18 @@ mod tests {
 
         let mut reader = WalReader::new(first.position, first.position.last, u64::MAX);
         assert_eq!(feed(&mut reader, &[begin(12)]), Err(WalError::Restored));
+    }
+
+    #[test]
+    fn the_wal_of_other_tables_is_confirmed_only_after_its_lsn_is_stored() {
+        let mut reader = WalReader::new(WalPosition::of_new_slot(10), None, u64::MAX);
+        assert_eq!(reader.keepalive(50, false), Ok(None));
+        assert_eq!([false, true].map(|it| reader.has_idle_progress(it)), [false, true]);
+        assert_eq!(reader.take_confirmation(true), Some(10));
+
+        let position = reader.take_batch().position;
+        assert_eq!((position.end, position.reached()), (10, 50));
+        assert_eq!(reader.take_confirmation(false), Some(50));
     }
 
     #[test]

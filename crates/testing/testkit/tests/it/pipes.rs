@@ -32,6 +32,7 @@ mod postgres_random_round_trips;
 mod postgres_sink_values;
 mod postgres_snapshots;
 mod postgres_source_impact;
+mod postgres_source_states;
 mod postgres_table_copy;
 mod postgres_table_generator;
 mod postgres_to_iceberg;
@@ -133,6 +134,18 @@ fn await_table(node: &TestNode, (pipe, table): (&str, &str), state: &str, reason
         row.is_some_and(|it| it["state"] == state && it.to_string().contains(reason))
             .then_some(())
             .ok_or(text)
+    });
+}
+
+/// Waits until the source `db` has stored `expected` as the JSON `field` of its description of `topic`.
+#[track_caller]
+fn await_description(node: &TestNode, topic: &str, field: &str, expected: &Value) {
+    mysql_fixture::eventually(&format!("{field} of {topic} is {expected}"), || {
+        let positions = try_read(node, "__keld_pipe_positions", "%k %s\n")?;
+        let key = format!("db/*/table/{topic} ");
+        let newest = positions.iter().rev().find_map(|line| line.strip_prefix(&key));
+        let description: Value = serde_json::from_str(newest.unwrap_or("null")).expect("JSON");
+        (description[field] == *expected).then_some(()).ok_or(description.to_string())
     });
 }
 

@@ -27,12 +27,13 @@ use crate::connector_types::KINDS;
 use crate::postgres::{PgConfig, PgConnection};
 use crate::sinks::iceberg::table_reader::IcebergReader;
 use crate::sinks::postgres::{find_table, stored_name};
+use crate::source_offsets;
 use crate::sources::mysql::MySqlError;
-use crate::sources::mysql::table_reader::TableReader;
+use crate::sources::mysql::table_reader::{TableReader, stored_exclusions};
+use crate::sources::postgres;
 
 /// Without `row_security = off`, a policy would hide rows instead of causing an error.
-const SESSION_SETTINGS: &str =
-    "SET default_transaction_read_only = on; SET row_security = off; SET jit = off";
+const SETTINGS: [&str; 3] = ["transaction_read_only = on", "row_security = off", "jit = off"];
 
 /// How long a sink that has all records may take to add a table or a column that no record has.
 const SCHEMA_TIMEOUT: Duration = Duration::from_secs(15);
@@ -128,7 +129,9 @@ async fn connect(client: &Client, pipe: &Pipe) -> Result<PgConnection, VerifyErr
     let opened = PgConnection::open(client.env(), &config, false).await;
     let mut connection =
         opened.map_err(|reason| VerifyError::Unreachable { pipe: pipe.name.clone(), reason })?;
-    connection.rows(SESSION_SETTINGS).await?;
+    for setting in connection.without_time_limits().into_iter().chain(SETTINGS) {
+        connection.set_local(setting);
+    }
     Ok(connection)
 }
 
@@ -148,10 +151,17 @@ async fn is_retired(client: &Client, table: &SourceTable) -> bool {
 
 impl OpenSource {
     async fn new(client: &Client, table: &SourceTable) -> Result<Self, VerifyError> {
+        let mut exclusions = Exclusions::new(options(&table.pipe));
+        if !exclusions.is_empty() {
+            let stored = source_offsets::read(client, &format!("{}/*/", table.pipe.name)).await?;
+            let earlier = postgres::stored_exclusions(&stored).or(stored_exclusions(&stored));
+            exclusions.inherit(&earlier.unwrap_or_default());
+        }
+
         if table.pipe.kind().name == "mysql" {
-            let options = options(&table.pipe);
-            let reader = Box::pin(TableReader::open(client, options, &table.name)).await?;
-            let log = Box::pin(TableReader::open(client, options, &table.name)).await?;
+            let settings = (options(&table.pipe), &exclusions);
+            let reader = Box::pin(TableReader::open(client, settings, &table.name)).await?;
+            let log = Box::pin(TableReader::open(client, settings, &table.name)).await?;
             return Ok(Self {
                 columns: mysql_table::columns(&reader),
                 estimate: reader.estimate,
@@ -163,7 +173,6 @@ impl OpenSource {
         let name = format!("{}.{}", identifier(&table.schema), identifier(&table.name));
         let mut connection = connect(client, &table.pipe).await?;
         let mut columns = checksums::columns(&mut connection, &name).await?;
-        let exclusions = Exclusions::new(options(&table.pipe));
         columns.retain(|it| !exclusions.has_column(&table.qualified_name(), &it.name));
         if columns.is_empty() {
             return Err(VerifyError::SourceGone);

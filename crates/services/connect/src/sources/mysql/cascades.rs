@@ -6,7 +6,7 @@ use std::time::Duration;
 use keld_pipes::mysql::{MySqlFlavor, TableStates};
 
 use super::Session;
-use super::connection::{MySqlConnection, literal};
+use super::connection::MySqlConnection;
 use super::packets::MySqlError;
 use crate::topic_defects::TopicDefects;
 
@@ -53,29 +53,9 @@ fn repair_or_report(
 }
 
 impl Session<'_> {
-    /// Reads the objects through which a change can reach other tables.
+    /// Reads the foreign keys through which a change can reach other tables.
     pub(super) async fn read_dependencies(&mut self) -> Result<(), MySqlError> {
         self.await_ddl().await?;
-
-        let database = literal(&self.scope.database);
-        let mut writers = Vec::new();
-        for query in [
-            "SELECT TABLE_NAME FROM information_schema.TABLES WHERE TABLE_TYPE = 'VIEW' \
-             AND TABLE_SCHEMA",
-            "SELECT EVENT_OBJECT_TABLE FROM information_schema.TRIGGERS WHERE EVENT_OBJECT_SCHEMA",
-        ] {
-            writers.extend(self.control.rows::<1>(&format!("{query} = {database}")).await?);
-        }
-        let executed = self.control.executed().await?;
-        let capture = &mut self.checkpoint.capture;
-        capture.indirect_writers.set_listing(writers.as_flattened(), executed, &capture.position);
-
-        if self.sees_triggers {
-            let changed = std::mem::take(&mut capture.tables.unseen_triggers);
-            if changed.iter().any(|it| capture.indirect_writers.contains(it, &capture.position)) {
-                capture.tables.request_all("a trigger may have changed it without row events");
-            }
-        }
 
         self.checkpoint.capture.foreign_keys = self.scope.foreign_keys(&mut self.control).await?;
         self.checkpoint.capture.are_dependencies_stale = false;

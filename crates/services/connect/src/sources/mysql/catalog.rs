@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use keld_pipes::Options;
 use keld_pipes::exclusions::Exclusions;
-use keld_pipes::mysql::{ColumnDefinition, ForeignKeys, UnsupportedTable};
+use keld_pipes::mysql::{ColumnDefinition, ForeignKeys, UnsupportedTable, quoted_name};
 
 use super::connection::{MySqlConnection, literal};
-use super::packets::MySqlError;
+use super::packets::{DENIED, MySqlError};
 
 /// The columns of each table, or why it cannot be captured.
 pub(super) type Catalog = BTreeMap<String, Result<Vec<ColumnDefinition>, UnsupportedTable>>;
@@ -95,7 +95,7 @@ impl TableScope {
             ColumnDefinition::CATALOG_FIELDS
         );
         let mut definitions = BTreeMap::<String, Vec<_>>::new();
-        for [table, fields @ ..] in connection.rows::<9>(&columns).await? {
+        for [table, fields @ ..] in connection.rows::<8>(&columns).await? {
             definitions.entry(table).or_default().push(ColumnDefinition::of_catalog(&fields));
         }
 
@@ -151,32 +151,34 @@ impl TableScope {
                 pending.extend(seen.insert(referenced.to_lowercase()).then_some(referenced));
             }
         }
+
+        // `KEY_COLUMN_USAGE` omits the tables that the user may not read.
+        for (database, table) in keys.parents().cloned().collect::<Vec<_>>() {
+            let query =
+                format!("SHOW CREATE TABLE {}.{}", quoted_name(&database), quoted_name(&table));
+            match connection.execute(&query).await {
+                Err(error) if DENIED.contains(&error.code()) => keys.hide(&database, &table),
+                Ok(()) | Err(MySqlError::Server { .. }) => {}
+                Err(error) => return Err(error),
+            }
+        }
         Ok(Some(keys))
     }
 
-    /// Whether the user has `TRIGGER` on the database. A grant through a role is not found.
-    pub(super) async fn sees_triggers(
+    /// Each column of the database, with its table as `DATABASE.TABLE`.
+    pub(super) async fn columns(
         &self,
         connection: &mut MySqlConnection,
-    ) -> Result<bool, MySqlError> {
-        let user = connection.value("SELECT CURRENT_USER()").await?;
-        let mut grants = Vec::new();
-        for (database, view) in [("'%'", "USER"), ("TABLE_SCHEMA", "SCHEMA")] {
-            let query = format!(
-                "SELECT GRANTEE, {database} FROM information_schema.{view}_PRIVILEGES \
-                 WHERE PRIVILEGE_TYPE = 'TRIGGER'"
-            );
-            grants.extend(connection.rows_unless_rejected::<2>(&query).await?);
-        }
-
-        Ok(grants.iter().any(|[grantee, database]| {
-            grantee.replace('\'', "") == user
-                && (database == "%"
-                    || self.is_same_name(&database.replace('\\', ""), &self.database))
-        }))
+    ) -> Result<Vec<(String, String)>, MySqlError> {
+        let query = format!(
+            "SELECT TABLE_NAME, COLUMN_NAME FROM information_schema.COLUMNS WHERE TABLE_SCHEMA = {}",
+            literal(&self.database)
+        );
+        let rows = connection.rows::<2>(&query).await?.into_iter();
+        Ok(rows.map(|[table, column]| (self.qualified(&table), column)).collect())
     }
 
-    /// Warnings about the exclusions that match nothing.
+    /// Warnings about the table patterns that match nothing.
     pub(super) async fn unused_exclusions(
         &self,
         connection: &mut MySqlConnection,
@@ -184,14 +186,8 @@ impl TableScope {
         if self.exclusions.is_empty() {
             return Ok(Vec::new());
         }
-        let query = format!(
-            "SELECT TABLE_NAME, COLUMN_NAME FROM information_schema.COLUMNS WHERE TABLE_SCHEMA = {}",
-            literal(&self.database)
-        );
-        let rows = connection.rows::<2>(&query).await?.into_iter();
-        let columns: Vec<_> =
-            rows.map(|[table, column]| (self.qualified(&table), column)).collect();
-        Ok(self.exclusions.warnings(&columns))
+        let columns = self.columns(connection).await?.into_iter();
+        Ok(self.exclusions.warnings(&Vec::from_iter(columns.map(|(table, _)| table))))
     }
 
     /// Warnings about the listed tables that do not exist, and those that cannot be captured.

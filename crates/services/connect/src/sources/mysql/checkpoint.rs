@@ -14,8 +14,8 @@ use serde_json::Value;
 use super::packets::MySqlError;
 use crate::connector_traits::SourceContext;
 use crate::pipe_error::PipeError;
-use crate::postgres::captured_tables::{self, CapturedTable, KEY_PREFIX, ResyncResponse};
-use crate::postgres::snapshot_offsets;
+use crate::postgres::captured_tables::{self, CapturedTable, KEY_PREFIX, ResyncResponse, TableEnd};
+use crate::postgres::{snapshot_offsets, stopped_tables};
 use crate::source_offsets::{Position, PositionScope, Positions, to_value};
 
 pub(super) const POSITION_KEY: &str = "binlog";
@@ -92,7 +92,7 @@ impl<'a> Checkpoint<'a> {
 
     /// Writes the captured changes and the state, if there is anything new.
     pub(super) async fn save(&mut self) -> Result<(), MySqlError> {
-        let CapturedBatch { items, boundary, columns, altered, .. } = self.capture.take_batch();
+        let CapturedBatch { mut items, boundary, columns, altered, .. } = self.capture.take_batch();
         altered.iter().for_each(|table| self.store_definition(table));
         if !self.ctx.options.is("snapshot.cascades") {
             self.report_cascades();
@@ -109,6 +109,11 @@ impl<'a> Checkpoint<'a> {
                 self.describe(&table, &topic, columns, first_ms);
             }
         }
+
+        let defects = &mut self.positions.defects;
+        let stopped =
+            stopped_tables::hold_back(self.ctx, &mut self.descriptions, defects, &mut items);
+        self.unsaved.extend(stopped.await?);
         self.commit(items, boundary).await
     }
 
@@ -132,9 +137,9 @@ impl<'a> Checkpoint<'a> {
         }
     }
 
-    /// Describes the new and widened columns of the catalog, which no row may have shown. All earlier
-    /// changes must have been saved.
-    pub(super) fn follow_catalog(&mut self) {
+    /// Describes the new and widened columns of the catalog, which no row may have shown, and the tables
+    /// that are gone although `is_wanted`. All earlier changes must have been saved.
+    pub(super) fn follow_catalog(&mut self, is_wanted: impl Fn(&str) -> bool) {
         for (table, topic) in self.capture.tables.topics.clone() {
             let Some(known) = self.descriptions.get(&topic) else { continue };
             if let Some(Ok(columns)) = self.capture.catalog.get(&table)
@@ -149,7 +154,20 @@ impl<'a> Checkpoint<'a> {
 
         let captured: BTreeSet<String> =
             self.capture.catalog.keys().map(|table| self.topic(table)).collect();
-        self.unsaved.extend(captured_tables::note_abandoned(&mut self.descriptions, &captured));
+        let BinlogCapture { tables, catalog, .. } = &self.capture;
+        let mut ends = BTreeMap::new();
+        for (table, topic) in &tables.topics {
+            if is_wanted(table) && !catalog.contains_key(table) {
+                let new = tables.renamed_tables.get(table).filter(|it| catalog.contains_key(*it));
+                let renamed = new.map(|new| TableEnd::Renamed { topic: self.topic(new) });
+                ends.insert(topic.clone(), renamed.unwrap_or(TableEnd::Dropped));
+            }
+        }
+        self.unsaved.extend(captured_tables::note_abandoned(
+            &mut self.descriptions,
+            &captured,
+            &ends,
+        ));
     }
 
     /// Whether `table` is gone without having had a row.
@@ -244,15 +262,26 @@ impl<'a> Checkpoint<'a> {
     /// Stores the `columns` of `table`, which its events may have from the timestamp `first_ms` on.
     fn describe(&mut self, table: &str, topic: &str, columns: Vec<Column>, first_ms: i64) {
         let known = self.descriptions.get(topic);
-        if known.is_some_and(|it| it.columns == columns) {
-            return;
+        let is_new = known.is_none_or(|it| it.columns != columns);
+        if is_new {
+            let name = (self.capture.envelope.database.clone(), table.to_owned());
+            let now_ms = self.ctx.worker.env.clock.wall_ms();
+            let mut description = CapturedTable::new(name, columns, now_ms, known);
+            description.end_earlier_at(first_ms);
+            self.descriptions.insert(topic.to_owned(), description);
         }
-        let name = (self.capture.envelope.database.clone(), table.to_owned());
-        let now_ms = self.ctx.worker.env.clock.wall_ms();
-        let mut description = CapturedTable::new(name, columns, now_ms, known);
-        description.end_earlier_at(first_ms);
-        self.unsaved.push(description.position(topic));
-        self.descriptions.insert(topic.to_owned(), description);
+
+        // Rows have every column that is not excluded, so each former one is lost.
+        let renames = self.capture.tables.renamed_columns.get(table);
+        let is_renamed = |old: &str, new: &str| {
+            let [old, new] = [old, new].map(str::to_lowercase);
+            old == new || renames.and_then(|it| it.get(&old)) == Some(&new)
+        };
+        if let Some(description) = self.descriptions.get_mut(topic)
+            && (description.note_lost_columns(|_| true, is_renamed) || is_new)
+        {
+            self.unsaved.push(description.position(topic));
+        }
     }
 
     pub(super) fn update(&mut self, topic: &str, change: impl FnOnce(&mut CapturedTable)) {
@@ -262,14 +291,33 @@ impl<'a> Checkpoint<'a> {
         }
     }
 
-    /// Begins a snapshot at `now_ms`. Returns whether it replaces earlier records of `topic`.
+    /// Tells sinks that `topic` continues the topics of the former names of `table`, if it has any.
+    fn end_former_topics(&mut self, table: &str, topic: &str) -> bool {
+        let BinlogCapture { tables, catalog, .. } = &self.capture;
+        let mut former = tables.topics.clone();
+        former.retain(|old, _| {
+            tables.renamed_tables.get(old) == Some(table) && !catalog.contains_key(old)
+        });
+        for old in former.values() {
+            self.update(old, |it| it.end = Some(TableEnd::Renamed { topic: topic.to_owned() }));
+        }
+        !former.is_empty()
+    }
+
+    /// Begins a snapshot at `now_ms`. Returns whether it replaces earlier records of the table.
     pub(super) fn begin_snapshot(
         &mut self,
         (table, topic): (&str, &str),
         columns: Vec<Column>,
         now_ms: i64,
     ) -> bool {
-        let is_repeated = self.descriptions.contains_key(topic);
+        let is_renamed = self.end_former_topics(table, topic);
+        let is_repeated = is_renamed || self.descriptions.contains_key(topic);
+        let tables = &mut self.capture.tables;
+        tables.renamed_tables.forget(|name| name == table);
+        if let Some(renames) = tables.renamed_columns.get_mut(table) {
+            renames.forget(|name| columns.iter().any(|it| it.name.to_lowercase() == name));
+        }
         self.describe(table, topic, columns, now_ms);
         if is_repeated {
             self.positions.defects.clear(topic);
@@ -318,7 +366,6 @@ impl<'a> Checkpoint<'a> {
             && self.capture.tables.topics.get(&table).is_some_and(|it| it == topic);
         if is_accepted {
             self.capture.tables.request_snapshot(&table, "a resync was requested");
-            self.capture.tables.unseen_triggers.remove(&table);
         }
         self.update(topic, |description| {
             description.resync =

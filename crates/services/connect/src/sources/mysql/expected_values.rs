@@ -18,17 +18,16 @@ pub(super) struct CatalogColumn {
     data_type: String,
     /// The fractional digits of a time, or the length of a `BIT`.
     precision: usize,
-    is_nullable: bool,
 }
 
 impl CatalogColumn {
     /// The `SELECT` list for [`Self::new`].
     pub(super) const FIELDS: &'static str =
-        "COLUMN_NAME, DATA_TYPE, COALESCE(DATETIME_PRECISION, NUMERIC_PRECISION), IS_NULLABLE";
+        "COLUMN_NAME, DATA_TYPE, COALESCE(DATETIME_PRECISION, NUMERIC_PRECISION)";
 
-    pub(super) fn new([name, data_type, precision, nullable]: [String; 4]) -> Self {
+    pub(super) fn new([name, data_type, precision]: [String; 3]) -> Self {
         let precision = precision.parse().unwrap_or_default();
-        Self { name, data_type, precision, is_nullable: nullable == "YES" }
+        Self { name, data_type, precision }
     }
 
     /// The expression whose result [`Self::value`] reads.
@@ -66,9 +65,9 @@ impl CatalogColumn {
             }
             "time" => i64::try_from(text.parse::<SignedDuration>().ok()?.as_micros()).ok()?.into(),
             "date" | "datetime" | "timestamp" => match text.parse::<DateTime>() {
-                // Debezium replaces a date that no calendar has.
-                Err(_) if self.is_nullable => Value::Null,
-                time => self.instant(time.unwrap_or(EPOCH))?,
+                Ok(time) => self.instant(time)?,
+                // No calendar has the date.
+                Err(_) => Value::Null,
             },
             "inet4" | "inet6" => text.parse::<IpAddr>().ok()?.to_string().into(),
             "binary" | "varbinary" | "tinyblob" | "blob" | "mediumblob" | "longblob" => {

@@ -15,11 +15,22 @@ use crate::sources::postgres::preflight::DatabaseProblems;
 
 const VARIABLES: &str = "SHOW GLOBAL VARIABLES WHERE Variable_name IN ('log_bin', \
     'binlog_format', 'binlog_row_image', 'binlog_row_metadata', 'binlog_row_value_options', \
-    'gtid_mode', 'gtid_slave_pos', 'log_slave_updates', 'log_replica_updates', \
-    'binlog_storage_engine', 'server_id', 'read_only', 'wsrep_on')";
+    'gtid_mode', 'binlog_storage_engine', 'server_id')";
+
+const REPLICA_VARIABLES: &str = "SHOW GLOBAL VARIABLES WHERE Variable_name IN ('gtid_slave_pos', \
+    'log_slave_updates', 'log_replica_updates', 'read_only', 'wsrep_on')";
 
 const MANAGED_ADVICE: &str = "on RDS, Cloud SQL or Azure, change these in the parameter group, the \
     database flags or the server parameters";
+
+/// The changes that a server replicates without writing them to its binlog.
+#[derive(Default)]
+pub(super) struct UnloggedReplication {
+    /// The error if the server is a replica now.
+    pub(super) problem: Option<String>,
+    /// The transactions that a MariaDB server has replicated, perhaps long ago.
+    pub(super) applied: Option<String>,
+}
 
 /// Checks the server of a source that is about to be created.
 pub(crate) async fn check(
@@ -30,18 +41,53 @@ pub(crate) async fn check(
     let mut connection = MySqlConnection::open(env, config).await?;
     let scope = TableScope::read(&mut connection, options).await?;
     let catalog = scope.catalog(&mut connection, None).await?;
-    let mut problems = settings(&mut connection, &scope, true).await?;
+    let mut problems = settings(&mut connection, &scope).await?;
+    problems.errors.extend(unlogged_replication(&mut connection).await?.problem);
     problems.warnings.extend(scope.warnings(&catalog));
     problems.errors.extend(missing_grants(connection, &scope, &catalog).await?);
     Ok(problems)
 }
 
-/// Finds the server settings with which the binlog lacks changes. A pipe that `is_new` also refuses
-/// a server that is probably a replica without a complete binlog.
+/// Finds out whether the server is a replica with `log_replica_updates=OFF`.
+pub(super) async fn unlogged_replication(
+    connection: &mut MySqlConnection,
+) -> Result<UnloggedReplication, MySqlError> {
+    let variables = connection.rows::<2>(REPLICA_VARIABLES).await?;
+    let value = |name: &str| variables.iter().find(|it| it[0] == name).map(|it| it[1].as_str());
+    if ["log_slave_updates", "log_replica_updates"].iter().all(|it| value(it) != Some("OFF")) {
+        return Ok(UnloggedReplication::default());
+    }
+
+    let applied = value("gtid_slave_pos").map(str::to_owned);
+    let (name, is_replica) = match connection.flavor {
+        MySqlFlavor::MySql => {
+            let mut channels = connection.rows_unless_rejected::<0>("SHOW REPLICA STATUS").await?;
+            channels.extend(connection.rows_unless_rejected::<0>("SHOW SLAVE STATUS").await?);
+            ("log_replica_updates", !channels.is_empty())
+        }
+        // `SHOW SLAVE STATUS` needs another privilege there.
+        MySqlFlavor::MariaDb => {
+            let running = connection.rows::<2>("SHOW GLOBAL STATUS LIKE 'Slaves_running'").await?;
+            let is_stopped_replica = value("read_only") == Some("ON")
+                && applied.as_ref().is_some_and(|it| !it.is_empty());
+            (
+                "log_slave_updates",
+                running.iter().any(|[_, count]| count != "0") || is_stopped_replica,
+            )
+        }
+    };
+    let problem = (is_replica || value("wsrep_on") == Some("ON")).then(|| {
+        format!(
+            "{name} is OFF, so the changes that this server replicates are not captured: turn it on"
+        )
+    });
+    Ok(UnloggedReplication { problem, applied })
+}
+
+/// Finds the server settings with which the binlog lacks changes.
 pub(super) async fn settings(
     connection: &mut MySqlConnection,
     scope: &TableScope,
-    is_new: bool,
 ) -> Result<DatabaseProblems, MySqlError> {
     let rows = connection.rows::<2>(VARIABLES).await?;
     let variables: BTreeMap<String, String> =
@@ -80,22 +126,11 @@ pub(super) async fn settings(
         problems.errors.push(MANAGED_ADVICE.to_owned());
     }
 
-    let is = |name: &str, value: &str| variables.get(name).is_some_and(|it| it == value);
-    if is("server_id", "0") {
+    if variables.get("server_id").is_some_and(|id| id == "0") {
         problems.errors.push("server_id is 0, so the server sends no binlog: set it".to_owned());
     }
     if variables.get("binlog_storage_engine").is_some_and(|engine| !engine.is_empty()) {
         problems.errors.push("binlog_storage_engine is not supported: remove it".to_owned());
-    }
-    let is_galera = is("wsrep_on", "ON");
-    let may_be_replica = is_galera || !is("gtid_slave_pos", "");
-    if may_be_replica && (is("log_slave_updates", "OFF") || is("log_replica_updates", "OFF")) {
-        let name = if is_mysql { "log_replica_updates" } else { "log_slave_updates" };
-        let is_refused = is_new && (is_galera || is("read_only", "ON"));
-        let list = if is_refused { &mut problems.errors } else { &mut problems.warnings };
-        list.push(format!(
-            "{name} is OFF, so the changes that this server replicates are not captured: turn it on"
-        ));
     }
     problems.warnings.extend(scope.unused_exclusions(connection).await?);
 

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use keld_pipes::mysql::{ColumnDefinition, GtidSet, SnapshotRows, TableDefinition, quoted_name};
 
+use super::catalog::Catalog;
 use super::connection::MySqlConnection;
 use super::key_ranges::next_range;
 use super::packets::MySqlError;
@@ -91,6 +92,10 @@ impl Session<'_> {
     }
 
     pub(super) async fn snapshot_table(&mut self, table: String) -> Result<(), MySqlError> {
+        let earlier = match self.scope.exclusions.is_empty() {
+            true => None,
+            false => Some(self.read_catalog(Some(&table)).await?),
+        };
         let mut reader = self.connect().await?;
         let position = match self.begin_read(&mut reader, &table).await {
             Err(error @ MySqlError::Server { .. }) => {
@@ -104,7 +109,7 @@ impl Session<'_> {
 
         self.snapshot_errors.remove(&table);
         self.report_status();
-        match self.read_table(&mut reader, &table).await {
+        match self.read_table(&mut reader, &table, earlier).await {
             Err(error @ MySqlError::Server { .. }) => {
                 self.snapshot_errors.insert(table, error.to_string());
                 Ok(())
@@ -138,10 +143,12 @@ impl Session<'_> {
         Ok(position)
     }
 
+    /// If there are exclusions, `earlier` is the table's catalog from before the read began.
     async fn read_table(
         &mut self,
         reader: &mut MySqlConnection,
         table: &str,
+        earlier: Option<Catalog>,
     ) -> Result<(), MySqlError> {
         // From this statement on, the table's columns cannot change.
         let name = format!("{}.{}", quoted_name(&self.scope.database), quoted_name(table));
@@ -149,8 +156,10 @@ impl Session<'_> {
         if self.settle_cascade(reader, (table, &name)).await? {
             return self.checkpoint.save().await;
         }
-        let mut catalog = self.scope.catalog(&mut self.control, Some(table)).await?;
-        let Some(Ok(columns)) = catalog.remove(table) else {
+        let mut catalog = self.read_catalog(Some(table)).await?;
+        // An excluded column may have got a name that the stream has yet to reach.
+        let is_followed = earlier.is_none_or(|earlier| earlier == catalog);
+        let Some(Ok(columns)) = catalog.remove(table).filter(|_| is_followed) else {
             self.checkpoint.capture.is_catalog_stale = true;
             return Ok(());
         };

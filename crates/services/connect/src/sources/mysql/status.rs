@@ -1,5 +1,6 @@
 //! Reports the state of each table of a `mysql` source, and the source's warnings.
 
+use keld_pipes::source_lag::BEHIND_DATABASE;
 use keld_pipes::{TableState, TableStatuses};
 
 use super::Session;
@@ -59,6 +60,9 @@ impl Session<'_> {
                 format!("a change of {} may have cascaded to it", cascade.cause),
             );
         }
+        if self.lag.is_behind() {
+            return (TableState::Behind, BEHIND_DATABASE.to_owned());
+        }
         let lacks_snapshot = descriptions.get(topic).is_some_and(|it| it.topic.lacks_snapshot);
         (TableState::Current, if lacks_snapshot { WITHOUT_SNAPSHOT } else { "" }.to_owned())
     }
@@ -76,18 +80,7 @@ impl Session<'_> {
         for (table, columns) in &capture.tables.invalid_dates {
             let noun = if columns.contains(", ") { "columns" } else { "column" };
             warnings.push(format!(
-                "{} has zero or invalid dates in {noun} {columns}, which are null in events, or \
-                 1970-01-01 if the column is NOT NULL",
-                name(table)
-            ));
-        }
-        let is_unchecked =
-            |table: &&String| !self.sees_triggers && capture.catalog.contains_key(*table);
-        for table in capture.tables.unseen_triggers.iter().filter(is_unchecked) {
-            warnings.push(format!(
-                "{} was changed with statement logging, and its triggers are hidden without the \
-                 TRIGGER privilege: grant it and restart the pipe, or run `keld pipe resync` on \
-                 this table and on any that they write",
+                "{} has zero or invalid dates in {noun} {columns}, which are null in events",
                 name(table)
             ));
         }
@@ -99,10 +92,6 @@ impl Session<'_> {
                 }
                 Some(Ok(_)) => {
                     warnings.push(format!("{} is being read again: {reason}", name(table)))
-                }
-                None if self.checkpoint.is_retired(table) => {}
-                None if self.scope.listed.is_empty() && self.scope.wants(table) => {
-                    warnings.push(format!("{} no longer exists, but its copies stay", name(table)));
                 }
                 _ => {}
             }

@@ -44,13 +44,17 @@ impl Session<'_> {
 
     /// Follows the catalog and the requests, and stores the position.
     async fn maintain(&mut self) -> Result<(), MySqlError> {
+        let end = self.control.executed().await?;
+        let now_ms = self.checkpoint.ctx.worker.env.clock.wall_ms();
+        self.lag.check(end, now_ms, |mark| self.checkpoint.capture.position.covers(mark));
+
         self.refresh().await?;
         self.accept_resyncs().await;
         self.checkpoint.save().await?;
         // Until then, rows may still have earlier columns than the catalog.
         if self.has_reached(self.catalog_position.as_ref()) {
             self.catalog_position = None;
-            self.checkpoint.follow_catalog();
+            self.checkpoint.follow_catalog(|table| self.scope.wants(table));
             self.checkpoint.save().await?;
         }
         self.report_status();

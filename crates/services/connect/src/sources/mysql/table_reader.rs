@@ -2,12 +2,16 @@
 //!
 //! In a table with a key, each query reads one page, so none holds a lock or a snapshot for long.
 
+use std::collections::BTreeMap;
+
 use keld_client::{Client, ClientError};
 use keld_pipes::Options;
+use keld_pipes::exclusions::Exclusions;
 use keld_pipes::mysql::{
     BinlogPosition, ColumnDefinition, GtidSet, PacketCursor, TableStates, quoted_name,
 };
 use keld_pipes::postgres::{Column, input_text};
+use serde::Deserialize as _;
 use serde_json::Value;
 
 use super::catalog::TableScope;
@@ -43,15 +47,16 @@ pub(crate) struct TableReader {
 }
 
 impl TableReader {
-    /// Connects with the source's `options`.
+    /// Connects with the source's `options`, and omits the columns of `exclusions`.
     pub(crate) async fn open(
         client: &Client,
-        options: &Options,
+        (options, exclusions): (&Options, &Exclusions),
         table: &str,
     ) -> Result<Self, MySqlError> {
         let config = PgConfig::for_command(options)?;
         let mut connection = MySqlConnection::open(client.env(), &config).await?;
-        let scope = TableScope::read(&mut connection, options).await?;
+        let mut scope = TableScope::read(&mut connection, options).await?;
+        scope.exclusions.clone_from(exclusions);
         let found = scope.catalog(&mut connection, Some(table)).await?.remove(table);
         let found = found.ok_or(MySqlError::TableGone)?;
         let mut columns = found?;
@@ -78,7 +83,7 @@ impl TableReader {
             CatalogColumn::FIELDS
         );
         let mut values: Vec<CatalogColumn> =
-            connection.rows::<4>(&catalog).await?.into_iter().map(CatalogColumn::new).collect();
+            connection.rows::<3>(&catalog).await?.into_iter().map(CatalogColumn::new).collect();
         values.retain(|value| columns.iter().any(|it| it.name == value.name));
 
         let key_list = Some(key.select_list()).filter(|it| !it.is_empty());
@@ -188,6 +193,11 @@ impl TableReader {
     pub(crate) async fn executed(&mut self) -> Result<GtidSet, MySqlError> {
         self.connection.executed().await
     }
+}
+
+/// The exclusions among the `stored` positions of a `mysql` source.
+pub(crate) fn stored_exclusions(stored: &BTreeMap<String, Value>) -> Option<Exclusions> {
+    Some(TableStates::deserialize(stored.get(TABLES_KEY)?).ok()?.exclusions)
 }
 
 /// Whether the source `pipe` has written the transactions `executed`, and need not read `table`.

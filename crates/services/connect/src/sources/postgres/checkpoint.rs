@@ -9,14 +9,16 @@ use keld_pipes::exclusions::Exclusions;
 use keld_pipes::postgres::{
     Column, SnapshotCursor, Table, TableShape, UnreadRows, WalBatch, WalPosition,
 };
+use keld_pipes::source_lag::SourceLag;
 use ring::digest;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::unpublished_changes::UnpublishedChanges;
 use crate::connector_traits::SourceContext;
 use crate::pipe_error::PipeError;
-use crate::postgres::captured_tables::{self, CapturedTable, KEY_PREFIX, ResyncResponse};
-use crate::postgres::snapshot_offsets;
+use crate::postgres::captured_tables::{self, CapturedTable, KEY_PREFIX, ResyncResponse, TableEnd};
+use crate::postgres::{snapshot_offsets, stopped_tables};
 use crate::source_offsets::{Position, PositionScope, Positions, to_value};
 
 /// The key under which the source stores its [`WalPosition`] in the positions topic.
@@ -50,6 +52,8 @@ pub(super) struct SourceRecord {
     new_columns: Vec<NewColumns>,
     #[serde(skip_serializing_if = "Exclusions::is_empty")]
     exclusions: Exclusions,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    change_counts: BTreeMap<u32, String>,
     /// A warning that the next run of the pipe shows.
     #[serde(skip_serializing_if = "Option::is_none")]
     reset_warning: Option<String>,
@@ -88,6 +92,11 @@ impl StoredState {
     }
 }
 
+/// The exclusions among the `stored` positions of a `postgres` source.
+pub(crate) fn stored_exclusions(stored: &BTreeMap<String, Value>) -> Option<Exclusions> {
+    Some(SourceRecord::deserialize(stored.get(SOURCE_KEY)?).ok()?.exclusions)
+}
+
 /// A replication slot that the pipe has created or is about to create.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct SlotClaim {
@@ -106,8 +115,10 @@ pub(super) struct Checkpoint<'a> {
     pub(super) ctx: &'a SourceContext,
     pub(super) positions: Positions,
     pub(super) exclusions: Exclusions,
-    /// The exclusions for which snapshots have been requested.
-    pub(super) stored_exclusions: Exclusions,
+    /// The exclusions of the previous run, until snapshots have been requested for the differences.
+    pub(super) earlier_exclusions: Option<Exclusions>,
+    pub(super) unpublished: UnpublishedChanges,
+    pub(super) lag: SourceLag<u64>,
     /// How far the WAL has been written to topics. `None` until the initial snapshot has begun.
     pub(super) position: Option<WalPosition>,
     pub(super) claim: Option<SlotClaim>,
@@ -123,8 +134,8 @@ pub(super) struct Checkpoint<'a> {
     pub(super) cursors: BTreeMap<u32, SnapshotCursor>,
     /// The tables whose keys the server failed to compare, so that this run reads them whole.
     pub(super) whole_tables: BTreeSet<u32>,
-    /// Whether each published table has a replica identity, by its OID.
-    pub(super) published: BTreeMap<u32, bool>,
+    /// The OIDs of the published tables.
+    pub(super) published: BTreeSet<u32>,
     /// Numbers the records if the pipe has `source.transactions=true`.
     order: Option<OrderCounter>,
     /// The shape of each table at the last check for migrations, by its quoted name.
@@ -176,6 +187,8 @@ impl<'a> Checkpoint<'a> {
         let order = ctx.options.is("transactions").then_some(order);
         let changed =
             (order != counter).then(|| (COUNTER_KEY.to_owned(), order.as_ref().map(to_value)));
+        let mut exclusions = Exclusions::new(&ctx.options);
+        exclusions.inherit(&source.exclusions);
 
         Ok(Self {
             ctx,
@@ -183,13 +196,15 @@ impl<'a> Checkpoint<'a> {
             position,
             claim: source.slot.zip(source.server).map(claim),
             split_lsn: source.split,
-            exclusions: Exclusions::new(&ctx.options),
-            stored_exclusions: source.exclusions,
+            exclusions,
+            earlier_exclusions: Some(source.exclusions),
+            unpublished: UnpublishedChanges::new(source.change_counts),
+            lag: SourceLag::new(0),
             pending: source.pending,
             migrated: source.migrated,
             cursors: source.cursors.into_iter().collect(),
             whole_tables: BTreeSet::new(),
-            published: BTreeMap::new(),
+            published: BTreeSet::new(),
             order,
             shapes: stored.iter().filter_map(shape).collect(),
             new_columns: source.new_columns,
@@ -209,7 +224,7 @@ impl<'a> Checkpoint<'a> {
     /// `table.topic`. Such collisions happen between non-ASCII names of equal length, and between
     /// `a_b.c` and `a.b_c`.
     ///
-    /// Returns whether the topic was in use before.
+    /// Returns whether copies may have earlier rows, from this topic or that of a former name.
     pub(super) fn describe_table(&mut self, table: &mut Table) -> bool {
         let qualified = format!("{}.{}", table.schema, table.name);
         if self.exclusions.has_table(&qualified) {
@@ -241,11 +256,13 @@ impl<'a> Checkpoint<'a> {
             return true;
         }
 
-        let is_known = known.is_some();
+        let end = Some(TableEnd::Renamed { topic: topic.clone() });
+        let is_known = known.is_some() || self.tables.values().any(|it| it.end == end);
         let name = (table.schema.clone(), table.name.clone());
         let now_ms = self.ctx.worker.env.clock.wall_ms();
         let captured = CapturedTable::new(name, columns, now_ms, known);
         self.store_table(topic, captured);
+        self.note_lost_columns(topic);
         is_known
     }
 
@@ -271,9 +288,11 @@ impl<'a> Checkpoint<'a> {
         self.positions.defects.add(topic, reason);
     }
 
-    /// The reasons that [`Self::add_defect`] has kept for `topics`.
-    pub(super) fn defects(&self, topics: &BTreeSet<String>) -> Vec<String> {
-        self.positions.defects.warnings(|topic| topics.contains(topic))
+    /// The reasons that [`Self::add_defect`] has kept for the tables that are still captured.
+    pub(super) fn defects(&self) -> Vec<String> {
+        let is_captured =
+            |topic: &str| self.tables.get(topic).is_some_and(|it| !it.topic.is_abandoned);
+        self.positions.defects.warnings(is_captured)
     }
 
     /// Whether a repeated snapshot of `topic` has begun and not ended.
@@ -368,7 +387,11 @@ impl<'a> Checkpoint<'a> {
     }
 
     /// Writes change records and the WAL position that follows them in one Kafka transaction.
-    pub(super) async fn advance(&mut self, batch: WalBatch) -> Result<(), PipeError> {
+    pub(super) async fn advance(&mut self, mut batch: WalBatch) -> Result<(), PipeError> {
+        let defects = &mut self.positions.defects;
+        let stopped =
+            stopped_tables::hold_back(self.ctx, &mut self.tables, defects, &mut batch.items);
+        self.unsaved.extend(stopped.await?);
         self.position = Some(batch.position);
         self.unsaved.push(self.position_entry());
         self.commit(batch.items, batch.boundary).await
@@ -391,7 +414,8 @@ impl<'a> Checkpoint<'a> {
             migrated: self.migrated.clone(),
             rereads: true,
             new_columns: self.new_columns.clone(),
-            exclusions: self.stored_exclusions.clone(),
+            exclusions: self.earlier_exclusions.as_ref().unwrap_or(&self.exclusions).clone(),
+            change_counts: self.unpublished.counts.clone(),
             cursors: self.cursors.clone().into_iter().collect(),
             reset_warning: self.reset_warning.clone(),
         });

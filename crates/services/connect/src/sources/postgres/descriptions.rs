@@ -3,15 +3,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use keld_pipes::postgres::{Column, PgOutputDecoder, Table, TableShape, WalPosition};
+use keld_pipes::postgres::{Column, PgOutputDecoder, Table, TableShape, WalPosition, literal};
+use keld_pipes::source_lag::BEHIND_DATABASE;
 use keld_pipes::{TableState, TableStatuses};
 
 use super::Session;
 use super::checkpoint::{Checkpoint, NewColumns, unquoted};
-use super::slot::parse_lsn;
+use super::slot::wal_end;
 use crate::pipe_error::PipeError;
 use crate::postgres::PgConnection;
-use crate::postgres::captured_tables::{WITHOUT_SNAPSHOT, is_extension, note_abandoned};
+use crate::postgres::captured_tables::{TableEnd, WITHOUT_SNAPSHOT, is_extension, note_abandoned};
 use crate::status::TableReporter;
 
 /// The columns of `shape` that `old` lacks or has with another type.
@@ -46,9 +47,7 @@ impl NewColumns {
         if columns.is_empty() {
             return Ok(None);
         }
-        let query = "SELECT CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() \
-                     ELSE pg_current_wal_flush_lsn() END";
-        let lsn = parse_lsn(&control.value(query).await?)?;
+        let lsn = wal_end(control).await?;
         let created = (old.oid != shape.oid).then_some(shape.oid);
         Ok(Some(Self { table: unquoted(name), columns, lsn, created }))
     }
@@ -66,7 +65,7 @@ impl Session<'_> {
                 self.checkpoint.store_table(&table.topic, description);
             }
         }
-        self.checkpoint.position = Some(WalPosition { end: lsn, ..WalPosition::default() });
+        self.checkpoint.position = Some(WalPosition::of_new_slot(lsn));
         self.checkpoint.save().await
     }
 
@@ -105,23 +104,85 @@ impl Session<'_> {
 }
 
 impl Checkpoint<'_> {
-    /// Tells sinks which topics the source no longer writes. The caller must save the checkpoint.
-    pub(super) fn note_abandoned_topics(&mut self, decoder: &PgOutputDecoder) {
-        let shapes = self.shapes.iter().filter(|(name, shape)| {
-            self.published.contains_key(&shape.oid) && !self.excludes(name)
-        });
+    /// Tells sinks which former columns of the table of `topic` the catalog lacks too, or are excluded.
+    /// The WAL alone cannot tell, because it omits generated columns and is sometimes sent again.
+    pub(super) fn note_lost_columns(&mut self, topic: &str) {
+        let table = self.tables.get_mut(topic).filter(|it| !it.former_columns.is_empty());
+        let Some(table) = table else { return };
+        let name = table.qualified_name();
+        let mut shapes = self.shapes.iter().filter(|(_, shape)| !shape.columns.is_empty());
+        let Some((_, shape)) = shapes.find(|(quoted, _)| unquoted(quoted) == name) else { return };
+
+        let is_lost = |old: &str| !shape.has_column(old) || self.exclusions.has_column(&name, old);
+        let is_renamed = |old: &str, new: &str| shape.renamed_columns.get(old) == Some(new);
+        if table.note_lost_columns(is_lost, is_renamed) {
+            self.unsaved.push(table.position(topic));
+        }
+    }
+
+    /// The topic that the table `SCHEMA.TABLE` has, or will get.
+    fn topic_of(&self, decoder: &PgOutputDecoder, table: &str) -> String {
+        let usual = table_named(decoder, table, Vec::new()).topic;
+        let mut own = self.tables.iter().filter(|(topic, _)| topic.starts_with(&usual));
+        own.find(|(_, it)| it.qualified_name() == table)
+            .map_or(usual.clone(), |(topic, _)| topic.clone())
+    }
+
+    /// Finds out what became of the table `SCHEMA.TABLE`, which no longer exists under that name.
+    fn end_of(&self, decoder: &PgOutputDecoder, table: &str) -> TableEnd {
+        let old = self.shapes.iter().find(|(name, _)| unquoted(name) == table);
+        let oid = old.and_then(|(_, shape)| shape.renamed_table);
+        let oid = oid.filter(|oid| self.published.contains(oid));
+        match self.shapes.iter().find(|(name, it)| Some(it.oid) == oid && !self.excludes(name)) {
+            Some((name, _)) => TableEnd::Renamed { topic: self.topic_of(decoder, &unquoted(name)) },
+            None => TableEnd::Dropped,
+        }
+    }
+
+    /// Tells sinks which topics the source no longer writes, and which tables and columns are gone.
+    /// The caller must save the checkpoint.
+    pub(super) async fn note_removals(
+        &mut self,
+        control: &mut PgConnection,
+        decoder: &PgOutputDecoder,
+    ) -> Result<(), PipeError> {
+        let shapes = self
+            .shapes
+            .iter()
+            .filter(|(name, shape)| self.published.contains(&shape.oid) && !self.excludes(name));
         let names: BTreeSet<String> = shapes.map(|(name, _)| unquoted(name)).collect();
 
         let mut captured = BTreeSet::new();
+        let mut others = Vec::new();
         for (topic, table) in &self.tables {
             let Some((schema, name)) = table.name.clone() else { continue };
             // A topic may have an earlier prefix, or end with a hash.
-            let usual = decoder.new_table(schema, name, Vec::new()).topic;
+            let usual = decoder.new_table(schema.clone(), name.clone(), Vec::new()).topic;
             if names.contains(&table.qualified_name()) && topic.starts_with(&usual) {
                 captured.insert(topic.clone());
+            } else if !table.topic.is_unused && !self.exclusions.has_table(&table.qualified_name())
+            {
+                others.push(format!(
+                    "({})",
+                    [topic, &schema, &name].map(|it| literal(it)).join(", ")
+                ));
             }
         }
-        self.unsaved.extend(note_abandoned(&mut self.tables, &captured));
+
+        let mut ends = BTreeMap::new();
+        if !others.is_empty() {
+            let query = format!(
+                "SELECT topic, s || '.' || t FROM (VALUES {}) v (topic, s, t) WHERE NOT EXISTS (\
+                 SELECT FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace \
+                 WHERE n.nspname = s::name AND c.relname = t::name AND c.relkind IN ('r', 'p'))",
+                others.join(", ")
+            );
+            let gone = control.texts(&query).await?.into_iter();
+            ends.extend(gone.map(|[topic, table]| (topic, self.end_of(decoder, &table))));
+        }
+        self.unsaved.extend(note_abandoned(&mut self.tables, &captured, &ends));
+        captured.iter().for_each(|topic| self.note_lost_columns(topic));
+        Ok(())
     }
 
     /// Reports the state of each table.
@@ -130,7 +191,9 @@ impl Checkpoint<'_> {
             self.tables.iter().map(|(topic, it)| (it.qualified_name(), topic.clone())).collect();
         let mut statuses = TableStatuses::default();
         for (name, shape) in self.shapes.iter().filter(|(name, _)| !self.excludes(name)) {
-            let Some(has_identity) = self.published.get(&shape.oid) else { continue };
+            if !self.published.contains(&shape.oid) {
+                continue;
+            }
             let table = unquoted(name);
             let topic = topics
                 .remove(&table)
@@ -141,12 +204,20 @@ impl Checkpoint<'_> {
                     (TableState::Copying, self.snapshot_error.trim_start_matches(": "))
                 }
                 Some(reason) => (TableState::Failed, reason),
-                None if !has_identity => {
-                    (TableState::Current, "only inserts are captured: add a primary key")
-                }
+                None if self.lag.is_behind() => (TableState::Behind, BEHIND_DATABASE),
                 None => (TableState::Current, if lacks_snapshot { WITHOUT_SNAPSHOT } else { "" }),
             };
             statuses.raise(&topic, state, reason).table = table;
+            if let Some((state, reason)) = self.unpublished.state(shape.oid) {
+                statuses.raise(&topic, state, reason);
+            }
+        }
+        for table in self.unpublished.unlogged.iter().map(|name| unquoted(name)) {
+            let reason = "it is unlogged or foreign, so PostgreSQL sends none of its changes: run \
+                          ALTER TABLE … SET LOGGED, or add it to source.exclude.tables";
+            topics.remove(&table);
+            let topic = self.topic_of(decoder, &table);
+            statuses.raise(&topic, TableState::Failed, reason).table = table;
         }
 
         topics.retain(|_, topic| {

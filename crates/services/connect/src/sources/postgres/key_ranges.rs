@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use keld_pipes::postgres::{
-    KeyPosition, KeyPositions, SnapshotCursor, Type, TypedColumn, WalBatch, identifier, typed_rows,
+    KeyPosition, KeyPositions, SnapshotCursor, Type, TypedColumn, WalBatch, identifier,
+    invalid_text, typed_rows,
 };
 use serde_json::Value;
 
@@ -25,14 +26,17 @@ pub(super) struct KeyRange {
 
 /// The key by which a table is read in parts. It has no columns if the table must be read whole.
 #[derive(Default)]
-struct SortableKey {
+pub(super) struct SortableKey {
     /// The columns in index order, with their base types and collations.
-    columns: Vec<TypedColumn>,
+    pub(super) columns: Vec<TypedColumn>,
     /// The SQL expressions by which they are compared.
-    expressions: Vec<String>,
+    pub(super) expressions: Vec<String>,
 }
 
-async fn sortable_key(connection: &mut PgConnection, oid: u32) -> Result<SortableKey, PipeError> {
+pub(super) async fn sortable_key(
+    connection: &mut PgConnection,
+    oid: u32,
+) -> Result<SortableKey, PipeError> {
     let query = format!(
         "SELECT a.attname, a.atttypid, a.atttypmod, (\
              SELECT format(' COLLATE %s.%I', collnamespace::regnamespace, collname) \
@@ -108,7 +112,10 @@ pub(super) async fn next_range(
 
     let query =
         format!("SELECT {key} {from} {} ORDER BY {key} OFFSET {rows_max} LIMIT 1", range.clause);
-    if let Some(row) = reader.rows(&query).await?.pop() {
+    // A cursor cannot hold a key that is not UTF-8, so this part then has all remaining rows.
+    if let Some(row) = reader.rows(&query).await?.pop()
+        && row.iter().flatten().all(|value| invalid_text(value).is_none())
+    {
         let next = SnapshotCursor::new(columns, row.into_iter().flatten().collect());
         range.clause = format!("{} AND ({key}) < {}", range.clause, next.sql());
         range.next = Some(next);

@@ -28,6 +28,8 @@ impl Session<'_> {
             return Ok(());
         }
 
+        checkpoint.follow_renames(&current);
+
         let names: BTreeMap<u32, String> =
             checkpoint.shapes.iter().map(|(name, shape)| (shape.oid, name.clone())).collect();
         let mut migrations = Vec::new();
@@ -77,7 +79,8 @@ impl Session<'_> {
 
             // The old name's topic misses changes from now on, even if the table gets it back.
             if let Some(old_name) = old_name.filter(|old| !current.contains_key(*old)) {
-                let mut unused = TableShape::default();
+                let mut unused =
+                    TableShape { renamed_table: Some(shape.oid), ..TableShape::default() };
                 if let Some(old) = checkpoint.shapes.get(old_name) {
                     unused.inherit_former_columns(old);
                 }
@@ -94,6 +97,17 @@ impl Session<'_> {
             self.checkpoint.store_shape(name, shape);
         }
         self.checkpoint.save().await
+    }
+
+    /// Like [`Self::follow_migration`], for a table with a stored shape.
+    pub(super) async fn follow_changed_rows(
+        &mut self,
+        oid: u32,
+        migration: Migration,
+    ) -> Result<(), PipeError> {
+        let shape = self.checkpoint.shapes.iter().find(|(_, shape)| shape.oid == oid);
+        let name = shape.map_or_else(|| format!("table {oid}"), |(name, _)| name.clone());
+        self.follow_migration(&name, oid, migration).await
     }
 
     /// Requests a snapshot of the table `name`, or reports it. The caller must save the checkpoint.
@@ -128,18 +142,32 @@ impl Session<'_> {
     /// Detects that the table `oid` was renamed, and renamed back, between two checks. Its changes
     /// in between go to another topic.
     pub(super) async fn detect_transient_name(&mut self, oid: u32) -> Result<(), PipeError> {
-        if self.name_unlike_wal(oid).is_none() {
-            return Ok(());
-        }
-        // Usually the name is only newer than the last check.
-        self.detect_migrations().await?;
-
         // A snapshot that has not begun is taken after this transaction.
         let is_covered =
             self.checkpoint.pending.contains(&oid) && !self.checkpoint.cursors.contains_key(&oid);
         let Some(name) = self.name_unlike_wal(oid).filter(|_| !is_covered) else { return Ok(()) };
         self.follow_migration(&name, oid, Migration::Replaced).await?;
         self.checkpoint.save().await
+    }
+
+    /// Reads the catalog if the WAL describes the table `oid` with other names than the last check, or
+    /// if an excluded column may have swapped its name with another.
+    pub(super) async fn follow_logged_names(&mut self, oid: u32) -> Result<(), PipeError> {
+        let is_known = self.unseen_columns(oid).is_empty() && self.name_unlike_wal(oid).is_none();
+        if is_known && !self.checkpoint.has_excluded_column(oid) {
+            return Ok(());
+        }
+        // Usually the names are only newer than the last check.
+        self.detect_migrations().await?;
+        self.checkpoint.note_removals(&mut self.control, &self.changes).await?;
+
+        let Some(table) = self.changes.table(oid) else { return Ok(()) };
+        let before = self.checkpoint.exclusions.clone();
+        self.checkpoint.follow_logged_names(oid, table);
+        if self.checkpoint.exclusions != before {
+            self.checkpoint.save().await?;
+        }
+        Ok(())
     }
 
     /// The name of the captured table `oid` at the last check, if the WAL has another.
@@ -149,19 +177,13 @@ impl Session<'_> {
             unquoted(&format!("{}.{}", identifier(&table.schema), identifier(&table.name)));
         let checkpoint = &self.checkpoint;
         let (name, _) = checkpoint.shapes.iter().find(|(_, shape)| shape.oid == oid)?;
-        let is_captured = checkpoint.published.contains_key(&oid) && !checkpoint.excludes(name);
+        let is_captured = checkpoint.published.contains(&oid) && !checkpoint.excludes(name);
         (is_captured && unquoted(name) != logged).then(|| name.clone())
     }
 
     /// Detects a column in the WAL of the table `oid` that was added, and then renamed or dropped,
     /// between two checks. Copies have its values under a name that the catalog never showed.
     pub(super) async fn detect_transient_columns(&mut self, oid: u32) -> Result<(), PipeError> {
-        if self.unseen_columns(oid).is_empty() {
-            return Ok(());
-        }
-        // Usually the column is only newer than the last check.
-        self.detect_migrations().await?;
-
         let unseen = self.unseen_columns(oid);
         let stored = self.checkpoint.shapes.values_mut().find(|shape| shape.oid == oid);
         let Some(shape) = stored.filter(|_| !unseen.is_empty()) else { return Ok(()) };

@@ -10,16 +10,15 @@
 //!
 //! A publication named `SLOT` that an administrator has customized is read as it is, and never altered.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use keld_pipes::postgres::{literal, quoted};
+use keld_pipes::postgres::{TableShape, literal, quoted};
 use keld_transport::timer;
 
 use super::checkpoint::Checkpoint;
 use super::ddl_event_trigger;
 use super::slot::{OwnerLabel, companion_name, parse_lsn};
-use super::stale_topics;
 use super::system_catalogs::{self, Publication, PublishedTable};
 use crate::pipe_error::PipeError;
 use crate::postgres::{INSUFFICIENT_PRIVILEGE, PgConnection};
@@ -252,29 +251,19 @@ impl Publications {
         let names = |is_named: &dyn Fn(&PublishedTable) -> bool| -> Vec<String> {
             tables.iter().filter(|table| is_named(table)).map(|it| it.name.clone()).collect()
         };
-        checkpoint.published = tables.iter().map(|it| (it.root, it.has_identity)).collect();
-        let mut unlogged = names(&|table| !table.is_logged);
-        if self.owner.tables.is_empty() {
-            unlogged = system_catalogs::unlogged(control).await?;
+        checkpoint.published = tables.iter().map(|it| it.root).collect();
+        self.note_unlogged(control, checkpoint, &tables).await?;
+        if !self.computes_generated_columns(checkpoint) {
+            let generated = system_catalogs::generated_columns(control, self.scope()).await?;
+            let advice = match self.is_managed() {
+                true => {
+                    " (generated): set source.generated.columns=true, or compute them in the copy"
+                }
+                false => " (generated): a copy must compute them itself",
+            };
+            warn_of(&mut warnings, "changes have no values for", &generated, advice);
         }
-        unlogged.retain(|name| !checkpoint.excludes(name));
-        warn_of(&mut warnings, "no changes are captured for", &unlogged, " (unlogged or foreign)");
-        let computes = self.computes_generated_columns(checkpoint);
-        let generated = system_catalogs::generated_columns(control, self.scope(), computes).await?;
-        let advice = match self.is_managed() && !computes {
-            true => " (generated): set source.generated.columns=true, or compute them in the copy",
-            false => " (generated): a copy must compute them itself",
-        };
-        warn_of(&mut warnings, "changes have no values for", &generated, advice);
-        if !checkpoint.rereads() {
-            let deferrable = system_catalogs::deferrable_keys(control, self.scope()).await?;
-            let advice = " when rows swap or shift keys: set source.snapshot.migrations=true";
-            warn_of(&mut warnings, "copies can lose rows of", &deferrable, advice);
-        }
-        let (gone, defects) = stale_topics::find(control, checkpoint, self.scope()).await?;
-        let advice = " (dropped, renamed or no longer published): delete the topic to retire it";
-        warn_of(&mut warnings, "copies stay as they are for", &gone, advice);
-        warnings.extend(defects);
+        warnings.extend(checkpoint.defects());
         let pending = names(&|table| checkpoint.pending.contains(&table.root));
         warn_of(&mut warnings, "a snapshot is pending for", &pending, &checkpoint.snapshot_error);
         warnings.extend(checkpoint.stall_warning.clone());
@@ -284,6 +273,33 @@ impl Publications {
         if checkpoint.ctx.report.warn(&warning) && !warning.is_empty() {
             tracing::warn!(pipe = self.owner.pipe, "{warning}");
         }
+        Ok(())
+    }
+
+    /// Notes which of the wanted tables, or their partitions among `tables`, have no changes in the WAL.
+    async fn note_unlogged(
+        &self,
+        control: &mut PgConnection,
+        checkpoint: &mut Checkpoint<'_>,
+        tables: &[PublishedTable],
+    ) -> Result<(), PipeError> {
+        let mut names = Vec::new();
+        if self.owner.tables.is_empty() && self.is_managed() {
+            names = system_catalogs::unlogged(control).await?;
+        }
+        for name in &names {
+            // Without its OID, the table counts as replaced once it is logged again.
+            if let Some(shape) = checkpoint.shapes.get(name).filter(|shape| shape.oid != 0) {
+                checkpoint.store_shape(name.clone(), TableShape { oid: 0, ..shape.clone() });
+            }
+        }
+
+        for part in tables.iter().filter(|it| !it.is_logged && !checkpoint.excludes(&it.name)) {
+            let root = checkpoint.shapes.iter().find(|(_, shape)| shape.oid == part.root);
+            names.push(root.map_or(&part.name, |(name, _)| name).clone());
+        }
+        names.retain(|name| !checkpoint.excludes(name));
+        checkpoint.unpublished.unlogged = names;
         Ok(())
     }
 
@@ -359,32 +375,32 @@ impl Publications {
             }
         }
         let members: BTreeSet<u32> = members.iter().map(|table| table.oid).collect();
-        let (mut keyless, mut foreign) = (Vec::new(), Vec::new());
-        for table in tables.iter().filter(|table| table.is_logged) {
-            if checkpoint.excludes(&table.name) {
-                continue;
-            }
-            if !table.has_identity {
-                keyless.push(&table.name);
-                continue;
-            }
-            if members.contains(&table.oid) {
-                continue;
-            }
-            if !table.is_owned {
-                foreign.push(&table.name);
-            } else if let Err(error) = self.add(control, checkpoint, table).await?
-                && !is_race(&error)
+        let excluded = checkpoint.shapes.iter().filter(|(name, _)| checkpoint.excludes(name));
+        let excluded: BTreeSet<u32> = excluded.map(|(_, shape)| shape.oid).collect();
+        let mut unpublished = BTreeMap::<u32, Vec<u32>>::new();
+        let mut foreign = Vec::new();
+        for table in tables.iter().filter(|it| it.is_logged && !excluded.contains(&it.root)) {
+            if checkpoint.excludes(&table.name)
+                || table.has_identity && members.contains(&table.oid)
             {
-                let name = &table.name;
-                warnings.push(format!("UPDATE and DELETE are not captured for {name}: {error}"));
+                continue;
             }
+            if table.has_identity && table.is_owned {
+                match self.add(control, checkpoint, table).await? {
+                    Err(error) if !is_race(&error) => {
+                        warnings
+                            .push(format!("cannot publish the updates of {}: {error}", table.name));
+                    }
+                    _ => continue,
+                }
+            } else if table.has_identity {
+                foreign.push(&table.name);
+            }
+            unpublished.entry(table.root).or_default().push(table.oid);
         }
-        let before = "UPDATE and DELETE are not captured for";
-        let advice = " (no replica identity): add a primary key that is not deferrable, or set \
-                      REPLICA IDENTITY FULL";
-        warn_of(warnings, before, &keyless, advice);
-        warn_of(warnings, before, &foreign, ": make the pipe's user a member of the owning role");
+        checkpoint.unpublished.parts = unpublished;
+        let advice = ": make the pipe's user a member of the owning role";
+        warn_of(warnings, "cannot publish the updates of", &foreign, advice);
         Ok(tables)
     }
 

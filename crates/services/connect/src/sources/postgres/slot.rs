@@ -40,6 +40,13 @@ pub(super) fn parse_lsn(text: &str) -> Result<u64, PipeError> {
     lsn.ok_or_else(|| PipeError::unavailable(format!("PostgreSQL returned an invalid LSN: {text}")))
 }
 
+/// The LSN up to which the server can send its WAL.
+pub(super) async fn wal_end(control: &mut PgConnection) -> Result<u64, PipeError> {
+    let query = "SELECT CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() \
+                 ELSE pg_current_wal_flush_lsn() END";
+    parse_lsn(&control.value(query).await?)
+}
+
 /// Returns the preferred name for a pipe's replication slot and publication, which is used unless
 /// another pipe has taken it.
 pub(super) fn default_name(pipe: &str) -> String {
@@ -320,7 +327,9 @@ impl SlotSnapshot {
     /// transactions that are open, but blocks none.
     async fn export(ctx: &SourceContext, config: &PgConfig, slot: &str) -> Result<Self, PipeError> {
         let mut exporter = PgConnection::open(&ctx.worker.env, config, true).await?;
-        exporter.rows("SET idle_in_transaction_session_timeout = 0").await?;
+        for setting in exporter.without_time_limits() {
+            exporter.rows(&format!("SET {setting}")).await?;
+        }
         exporter.timeout = None;
         let create = format!("CREATE_REPLICATION_SLOT {slot} LOGICAL pgoutput EXPORT_SNAPSHOT");
         let warning = ctx.report.status().reason;

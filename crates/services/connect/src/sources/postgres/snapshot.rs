@@ -39,11 +39,21 @@ pub(super) struct SnapshotReader<'a> {
 }
 
 impl SnapshotReader<'_> {
+    async fn connect(&self, env: &Env) -> Result<PgConnection, PipeError> {
+        let mut reader = PgConnection::open(env, self.config, false).await?;
+        let mut settings = reader.without_time_limits();
+        settings.extend(reader.unchecked_encoding());
+        // Otherwise a policy would hide rows instead of causing an error.
+        settings.push("row_security = off");
+        settings.into_iter().for_each(|setting| reader.set_local(setting));
+        Ok(reader)
+    }
+
     /// Writes the existing rows of the pending tables to topics. Those that need a later snapshot
     /// stay pending. Returns true if it stopped at `source.snapshot.rows`.
     pub(super) async fn read(&self, checkpoint: &mut Checkpoint<'_>) -> Result<bool, PipeError> {
         let env = &checkpoint.ctx.worker.env;
-        let mut reader = PgConnection::open(env, self.config, false).await?;
+        let mut reader = self.connect(env).await?;
         let mut tables = system_catalogs::tables(&mut reader, self.publications.scope()).await?;
         tables.retain(|table| table.is_logged && checkpoint.pending.contains(&table.oid));
         tables.retain(|table| !checkpoint.excludes(&table.name));
@@ -66,7 +76,13 @@ impl SnapshotReader<'_> {
             checkpoint.report_tables(self.changes);
             // A table may be locked or scanned for a long time. The watchdog notices a frozen server.
             reader.timeout = None;
-            let pid = reader.value("SELECT pg_backend_pid()").await?;
+            // The transaction keeps a pooler from lending that process to another client.
+            let begin = format!(
+                "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET TRANSACTION SNAPSHOT {}; \
+                 SELECT pg_backend_pid()",
+                literal(self.snapshot)
+            );
+            let pid = reader.value(&begin).await?;
             let has_yielded = AtomicBool::new(false);
             let read = tokio::select! {
                 read = self.read_table(checkpoint, &mut reader, table.oid, &table.name, &has_yielded) => read,
@@ -74,7 +90,7 @@ impl SnapshotReader<'_> {
             };
             let has_yielded = has_yielded.into_inner();
             if has_yielded {
-                reader = PgConnection::open(env, self.config, false).await?;
+                reader = self.connect(env).await?;
             }
             match read {
                 Ok(true) if checkpoint.pending.contains(&table.oid) => {
@@ -102,7 +118,7 @@ impl SnapshotReader<'_> {
 
     /// Writes the next rows of one table to its topic. Returns false if PostgreSQL rewrote the
     /// table's storage after the snapshot was taken, because the table would look empty in that
-    /// snapshot.
+    /// snapshot, or if it has names that the exclusions have yet to follow.
     async fn read_table(
         &self,
         checkpoint: &mut Checkpoint<'_>,
@@ -111,15 +127,7 @@ impl SnapshotReader<'_> {
         name: &str,
         has_yielded: &AtomicBool,
     ) -> Result<bool, PipeError> {
-        // Without `row_security = off`, a policy would hide rows instead of causing an error.
-        // The database's timeouts are meant for short transactions, and would fail every attempt.
-        let begin = format!(
-            "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET TRANSACTION SNAPSHOT {}; \
-             SET LOCAL row_security = off; SET LOCAL statement_timeout = 0; \
-             SET LOCAL idle_in_transaction_session_timeout = 0; SELECT FROM ONLY {name} LIMIT 0",
-            literal(self.snapshot)
-        );
-        reader.rows(&begin).await?;
+        reader.rows(&format!("SELECT FROM ONLY {name} LIMIT 0")).await?;
         // An administrator's publication may have a column list and a row filter (PostgreSQL 15).
         let describe = format!(
             "SELECT n.nspname, c.relname, c.relfilenode = coalesce(pg_relation_filenode(c.oid), 0), \
@@ -140,7 +148,8 @@ impl SnapshotReader<'_> {
         if let Some([schema, table, is_same_file, only, columns, filter]) =
             reader.texts(&describe).await?.pop()
         {
-            is_complete = is_same_file == "t";
+            is_complete = is_same_file == "t"
+                && has_known_names(checkpoint, reader, (oid, name), &columns).await?;
             if is_complete {
                 let keys = reader.record_key(oid).await?;
                 let from = format!("FROM {only} {name} WHERE ({filter})");
@@ -200,7 +209,11 @@ impl SnapshotReader<'_> {
                 Row::Values(row) => {
                     bytes += row.iter().flatten().map(String::len).sum::<usize>();
                     let now_ms = checkpoint.ctx.worker.env.clock.wall_ms();
-                    items.extend(newest.replace(self.changes.row(&table, row, now_ms)));
+                    // A row for the dead-letter topic cannot mark the end of a snapshot.
+                    match self.changes.row(&table, row, now_ms) {
+                        item if item.parse_error.is_some() => items.push(item),
+                        item => items.extend(newest.replace(item)),
+                    }
                 }
                 Row::End => break,
             }
@@ -226,6 +239,30 @@ impl SnapshotReader<'_> {
         let last = newest.unwrap_or_else(|| self.changes.empty_snapshot(&table, now_ms));
         checkpoint.end_repeated_snapshot(last).await
     }
+}
+
+/// Whether the last check of the catalog has seen the locked table `name` with the SQL list of
+/// `columns`. Otherwise one of them may be an excluded column under a new name.
+async fn has_known_names(
+    checkpoint: &Checkpoint<'_>,
+    reader: &mut PgConnection,
+    (oid, name): (u32, &str),
+    columns: &str,
+) -> Result<bool, PipeError> {
+    if checkpoint.exclusions.is_empty() {
+        return Ok(true);
+    }
+    let Some(shape) = checkpoint.shapes.get(name).filter(|it| it.oid == oid) else {
+        return Ok(false);
+    };
+
+    // The snapshot's catalog may be older than the names in a result.
+    reader.send_query(&format!("SELECT {columns} FROM ONLY {name} LIMIT 0")).await?;
+    let mut is_known = true;
+    while let Row::Columns(found) = reader.next_row().await? {
+        is_known &= found.iter().all(|(name, _)| shape.has_column(name));
+    }
+    Ok(is_known)
 }
 
 /// Watches the pipe's own PostgreSQL backend process `pid`, and terminates it once another session

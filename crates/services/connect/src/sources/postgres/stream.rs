@@ -3,12 +3,10 @@
 use std::time::Duration;
 
 use keld_env::Monotonic;
-use keld_pipes::postgres::{
-    Commit, Migration, WalEffect, WalError, WalMessage, WalPosition, WalReader, quoted,
-};
+use keld_pipes::postgres::{Commit, Migration, WalEffect, WalError, WalMessage, WalReader, quoted};
 use keld_transport::timer;
 
-use super::slot::RESTORED;
+use super::slot::{RESTORED, wal_end};
 use super::{BYTES_MAX, ITEMS_MAX, Session, generated_columns, system_catalogs};
 use crate::pipe_error::PipeError;
 use crate::postgres::{CopyData, PgConnection};
@@ -44,6 +42,9 @@ impl Session<'_> {
     async fn start_replication(&mut self, lsn: u64) -> Result<PgConnection, PipeError> {
         let env = &self.checkpoint.ctx.worker.env;
         let mut connection = PgConnection::open(env, &self.config, true).await?;
+        if let Some(setting) = connection.unchecked_encoding() {
+            connection.rows(&format!("SET {setting}")).await?;
+        }
         let start = format!(
             "START_REPLICATION SLOT {} LOGICAL {:X}/{:X} (proto_version '1', publication_names {})",
             quoted(&self.slot.name),
@@ -78,6 +79,8 @@ impl Session<'_> {
         {
             return Ok(());
         }
+        // The exclusions and the description need the catalog's account of any new names.
+        Box::pin(self.follow_logged_names(oid)).await?;
         if let Some(table) = self.changes.table(oid) {
             self.checkpoint.describe_table(table);
             if self.publications.computes_generated_columns(&self.checkpoint) {
@@ -98,36 +101,47 @@ impl Session<'_> {
         self.checkpoint.advance(batch).await
     }
 
-    /// Returns the last PostgreSQL transaction that was written to topics, if the replication
-    /// slot's confirmed LSN is still before it.
+    /// Compares the slot with the stored position. Returns the last transaction that was written to
+    /// topics, if the slot's confirmed LSN is still before it.
     ///
     /// That happens after a server crash or after a restore from a copy of the server's files.
     /// After a crash, the server can send the transaction again. After a restore it cannot, because
     /// it has reused the LSNs.
-    async fn unconfirmed_commit(
-        &mut self,
-        position: WalPosition,
-    ) -> Result<Option<Commit>, PipeError> {
+    ///
+    /// A slot that is ahead counts as lost, because the server would start there without an error.
+    async fn check_slot(&mut self) -> Result<Option<Commit>, PipeError> {
         let confirmed = self.slot.confirmed_lsn(&mut self.control).await?;
-        Ok(position.last.filter(|last| last.lsn >= confirmed.max(self.checkpoint.split_lsn)))
+        let Some(position) = &mut self.checkpoint.position else { return Ok(None) };
+        let last = position.last;
+        if position.confirmed.is_none() {
+            position.confirmed = Some(confirmed);
+            self.checkpoint.save().await?;
+        } else if confirmed > position.reached() {
+            let reason = "the replication slot was recreated, advanced or read by another client";
+            return Err(self.start_over(reason).await);
+        }
+        Ok(last.filter(|last| last.lsn >= confirmed.max(self.checkpoint.split_lsn)))
     }
 
-    /// Handles a database that was restored to an earlier state: discards the stored WAL position
-    /// and returns an error, so that the pipe restarts with a new snapshot.
-    async fn restart_after_restore(&mut self) -> Result<bool, PipeError> {
-        self.checkpoint.reset(RESTORED).await?;
-        Err(PipeError::unavailable(format!("{RESTORED}: restarting with a new snapshot")))
+    /// Discards the stored WAL position. Returns the error with which the pipe restarts.
+    async fn start_over(&mut self, reason: &str) -> PipeError {
+        let reset = self.checkpoint.reset(reason).await;
+        reset.err().unwrap_or_else(|| {
+            PipeError::unavailable(format!("{reason}: restarting with a new snapshot"))
+        })
     }
 
     /// Reads the table `oid` again if two of its rows may have shared a deferrable key.
     async fn repair_shared_key(&mut self, oid: u32) -> Result<(), PipeError> {
         // A pending snapshot is taken after this transaction.
-        if self.checkpoint.rereads() && !self.checkpoint.pending.contains(&oid) {
-            let name = self.changes.table(oid).map(|it| it.name.clone()).unwrap_or_default();
-            let pipe = &self.checkpoint.ctx.pipe.name;
-            tracing::info!(pipe, "reading {name} again: {}", Migration::KeyShared);
-            self.checkpoint.request_migration_snapshot(oid);
-            self.checkpoint.save().await?;
+        if !self.checkpoint.pending.contains(&oid) {
+            let is_reported = self.changes.table(oid).is_some_and(|table| {
+                self.checkpoint.positions.defects.first(&table.topic).is_some()
+            });
+            if self.checkpoint.rereads() || !is_reported {
+                self.follow_changed_rows(oid, Migration::KeyShared).await?;
+                self.checkpoint.save().await?;
+            }
         }
         Ok(())
     }
@@ -155,7 +169,7 @@ impl Session<'_> {
                 }
             }
             Ok(Some(WalEffect::ReadTable(oid))) => self.repair_shared_key(oid).await?,
-            Err(WalError::Restored) => return self.restart_after_restore().await,
+            Err(WalError::Restored) => return Err(self.start_over(RESTORED).await),
             Err(error) => return Err(PipeError::data(error)),
         }
         Ok(false)
@@ -164,10 +178,16 @@ impl Session<'_> {
     /// Updates the publications and the status, and requests the snapshots that are needed.
     pub(super) async fn maintain(&mut self) -> Result<(), PipeError> {
         let _wait = self.checkpoint.ctx.report.wait_for("PostgreSQL to respond");
+        let end = wal_end(&mut self.control).await?;
+        let reached = self.checkpoint.position.unwrap_or_default().reached();
+        let now_ms = self.checkpoint.ctx.worker.env.clock.wall_ms();
+        self.checkpoint.lag.check(end, now_ms, |lsn| reached >= *lsn);
+
         self.publications.reconcile(&mut self.control, &mut self.checkpoint).await?;
         self.detect_migrations().await?;
         self.accept_resyncs().await?;
-        self.checkpoint.note_abandoned_topics(&self.changes);
+        self.detect_unpublished_changes().await?;
+        self.checkpoint.note_removals(&mut self.control, &self.changes).await?;
         if self.checkpoint.has_unsaved_entries() {
             self.checkpoint.save().await?;
         }
@@ -179,11 +199,11 @@ impl Session<'_> {
     /// it stopped before `end` because a table snapshot was requested.
     pub(super) async fn stream(&mut self, end: StreamEnd) -> Result<bool, PipeError> {
         let clock = &*self.checkpoint.ctx.worker.env.clock;
-        let position = self.checkpoint.position.unwrap_or_default();
         let end_lsn = if let StreamEnd::Lsn(lsn) = end { lsn } else { u64::MAX };
         let requests = self.checkpoint.snapshot_requests;
         self.slot.await_release(&self.checkpoint.ctx.worker.env, &mut self.control).await?;
-        let expected = self.unconfirmed_commit(position).await?;
+        let expected = self.check_slot().await?;
+        let position = self.checkpoint.position.unwrap_or_default();
         let mut reader = WalReader::new(position, expected, end_lsn);
         let mut connection = self.start_replication(reader.start_lsn()).await?;
 
@@ -201,7 +221,9 @@ impl Session<'_> {
 
             let began = clock.monotonic();
             let is_tick = began >= tick;
-            if reader.is_batch_due(is_tick || !connection.has_more(), ITEMS_MAX, BYTES_MAX) {
+            if reader.is_batch_due(is_tick || !connection.has_more(), ITEMS_MAX, BYTES_MAX)
+                || reader.has_idle_progress(is_tick)
+            {
                 self.write_batch(&mut reader).await?;
             }
             // The reply to a tick is a keepalive, which moves the LSN over WAL of other tables.

@@ -227,36 +227,17 @@ pub(super) async fn unpublished(
 }
 
 /// The generated columns of a publication's tables that it does not publish, as `TABLE.COLUMN`.
-/// With `computes`, omits those that the source computes.
 pub(super) async fn generated_columns(
     control: &mut PgConnection,
     publication: &str,
-    computes: bool,
 ) -> Result<Vec<String>, PipeError> {
     let query = format!(
         "SELECT format('%I.%I.%I', n.nspname, c.relname, a.attname) FROM pg_class c \
          JOIN pg_namespace n ON n.oid = c.relnamespace JOIN pg_attribute a ON a.attrelid = c.oid \
-         JOIN pg_attrdef d ON d.adrelid = c.oid AND d.adnum = a.attnum \
          WHERE c.oid IN (SELECT relid FROM pg_get_publication_tables({})) \
-         AND a.attgenerated <> '' AND {} AND NOT ({computes} AND {IS_COMPUTABLE}) ORDER BY 1",
+         AND a.attgenerated <> '' AND {} ORDER BY 1",
         literal(publication),
         is_unpublished_generated(publication)
-    );
-    Ok(control.texts(&query).await?.into_iter().map(|[name]| name).collect())
-}
-
-/// The tables of a publication whose updates are captured under a deferrable primary key. Two rows
-/// can share such a key within a transaction, which a keyed topic cannot express.
-pub(super) async fn deferrable_keys(
-    control: &mut PgConnection,
-    publication: &str,
-) -> Result<Vec<String>, PipeError> {
-    let query = format!(
-        "SELECT format('%I.%I', n.nspname, c.relname) FROM pg_class c \
-         JOIN pg_namespace n ON n.oid = c.relnamespace JOIN pg_index i ON i.indrelid = c.oid \
-         WHERE i.indisprimary AND NOT i.indimmediate AND c.relreplident = 'f' \
-         AND c.oid IN (SELECT relid FROM pg_get_publication_tables({})) ORDER BY 1",
-        literal(publication)
     );
     Ok(control.texts(&query).await?.into_iter().map(|[name]| name).collect())
 }

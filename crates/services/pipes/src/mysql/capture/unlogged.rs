@@ -8,8 +8,8 @@ use crate::mysql::events::RowOperation;
 use crate::mysql::foreign_keys::{RowEffect, TableName, table_name};
 use crate::mysql::progress::Cascade;
 use crate::mysql::rows::RowDecoder;
-use crate::mysql::table_map;
 use crate::mysql::tokens::{Token, has};
+use crate::mysql::{statements, table_map};
 
 const BY_STATEMENT: &str = "a statement changed it without row events";
 
@@ -26,9 +26,7 @@ impl BinlogCapture {
 
         // A new table gets its snapshot after the next read of the catalog.
         let changes_keys = ["REFERENCES", "RENAME", "CHANGE"].iter().any(|it| text.contains(it));
-        let adds_writer = text.split_whitespace().any(|word| word == "TRIGGER" || word == "VIEW");
-        self.are_dependencies_stale |=
-            !open.has_begun && if creates { adds_writer } else { changes_keys };
+        self.are_dependencies_stale |= !open.has_begun && !creates && changes_keys;
     }
 
     pub(super) fn alter(&mut self, table: &str, clauses: &[Token]) {
@@ -52,21 +50,32 @@ impl BinlogCapture {
         self.batch.altered.insert(table);
     }
 
-    /// Requests a snapshot of `tables`. Only a statement that `is_dml` can cascade.
-    pub(super) fn change_without_rows(&mut self, tables: &BTreeSet<String>, is_dml: bool) {
+    /// Requests a snapshot of `tables`.
+    pub(super) fn change_without_rows(&mut self, tables: &BTreeSet<String>) {
         for table in tables {
             if let Some(table) = self.captured(table) {
                 self.tables.request_snapshot(&table, BY_STATEMENT);
-                self.tables.unseen_triggers.extend(is_dml.then_some(table));
-            }
-            if is_dml && self.indirect_writers.contains(table, &self.position) {
-                self.tables
-                    .request_all("a view or a trigger may have changed it without row events");
-            }
-            if is_dml {
-                self.cascade(table_name(&self.envelope.database, table), RowEffect::Unknown);
             }
         }
+    }
+
+    /// Requests a snapshot of all tables if the statement `text` was logged instead of its rows, and
+    /// can have reached the database directly or by a cascade.
+    pub(super) fn follow_logged_statement(&mut self, text: &str, default: &str, has_begun: bool) {
+        let parents = self.foreign_keys.iter().flat_map(|keys| keys.parents());
+        let databases: BTreeSet<&String> =
+            parents.map(|(database, _)| database).chain([&self.envelope.database]).collect();
+        if databases.iter().any(|it| statements::may_write(text, default, it, has_begun)) {
+            self.tables.request_all("a session with statement logging may have changed it");
+        }
+    }
+
+    /// Requests a snapshot of each table that a statement could name with characters that were not
+    /// decoded with certainty.
+    pub(super) fn change_by_unreadable_statement(&mut self) {
+        let is_ascii = |table: &&String| table.is_ascii() && self.envelope.database.is_ascii();
+        let tables = self.tables.topics.keys().filter(|table| !is_ascii(table)).cloned().collect();
+        self.change_without_rows(&tables);
     }
 
     /// Processes the table map of any table, because a parent need not be captured.

@@ -1,9 +1,10 @@
 //! Tests MySQL and MariaDB CDC. After each change, a topic must equal its table, or the pipe's
 //! status must name the table and the reason.
 
-use super::await_table;
 use super::mysql_fixture::{Fixture, Flavor, GRANTS};
 use super::mysql_types::check_types;
+use super::{await_description, await_table};
+use serde_json::json;
 
 /// A table, statements that change its rows (1, 1) and (2, 2), and the operations that its topic
 /// must have after their snapshot. If those are `|`, the table must be read again.
@@ -49,7 +50,6 @@ const CASES: &[Case] = &[
     ),
     ("recreated", "DROP TABLE @; CREATE TABLE @ (id int PRIMARY KEY, n int)", "|"),
     ("minimal", "SET binlog_row_image = MINIMAL; UPDATE @ SET n = 5", "|"),
-    ("statement", "SET binlog_format = STATEMENT; UPDATE @ SET n = 5", "|"),
 ];
 
 const OF_MYSQL: &[Case] = &[
@@ -74,6 +74,15 @@ const OF_MARIADB: &[Case] = &[
          UPDATE @ SET n = 5; TRUNCATE @; INSERT INTO @ VALUES (3, 3, JSON_ARRAY(REPEAT('a', 200000))); \
          SET GLOBAL log_bin_compress = OFF",
         "uutc",
+    ),
+    (
+        "undone",
+        "CREATE TABLE mysql.attempts (n int) ENGINE = MyISAM; \
+         BEGIN; UPDATE @ SET n = 5; SAVEPOINT `a b`; DELETE FROM @; \
+         INSERT INTO mysql.attempts VALUES (1); ROLLBACK TO `A B`; \
+         INSERT INTO @ VALUES (3, 3, NULL); COMMIT; \
+         BEGIN; DELETE FROM @; CREATE TEMPORARY TABLE brief (n int); ROLLBACK; UPDATE @ SET n = 6",
+        "uucuuu",
     ),
     ("other_domain", "SET gtid_domain_id = 4; UPDATE @ SET n = 5", "uu"),
 ];
@@ -121,7 +130,6 @@ fn topics_equal_their_tables(flavor: Flavor, own: &[Case]) {
             _ => assert_eq!(operations, format!("rr{expected}"), "{table}"),
         }
     }
-    test.await_status("shop.statement was changed with statement logging");
     check_types(&test);
 
     test.server.sql("SET sql_log_bin = 0; DELETE FROM plain WHERE id = 1");
@@ -132,7 +140,7 @@ fn topics_equal_their_tables(flavor: Flavor, own: &[Case]) {
     assert!(!test.keld(&["topic", "list"]).contains("_gho"));
 
     test.server.sql("DROP TABLE indexed; ALTER TABLE emptied ADD old text CHARSET big5");
-    test.await_status("table shop.indexed no longer exists");
+    await_description(&test.node, "db.shop.indexed", "end", &json!("dropped"));
     test.await_status(
         "table shop.emptied is not captured: column old has the unsupported character",
     );
@@ -141,6 +149,9 @@ fn topics_equal_their_tables(flavor: Flavor, own: &[Case]) {
 
     check_cascades(&test);
     check_indirect_writes(&test);
+    check_character_sets(&test);
+    check_renames(&test);
+    check_hidden_parent(&test);
 }
 
 /// One cascade empties `child`, and leaves a row in `sibling`.
@@ -165,34 +176,68 @@ fn check_cascades(test: &Fixture) {
     assert_eq!(["child", "sibling"].map(|table| test.await_equal(table)), expected);
 }
 
-/// Statement-logged writes through a view and through a trigger.
+/// Statement-logged writes through a view, and through a trigger and a function that the pipe cannot
+/// see.
 fn check_indirect_writes(test: &Fixture) {
-    let update_through = |ddl: &str, view: &str| {
-        let records = test.await_equal("minimal").replace('|', "").len();
-        test.server
-            .sql(&format!("{ddl}; SET binlog_format = STATEMENT; UPDATE {view} SET n = n + 1"));
-        test.await_equal("checked");
-        // All tables are read again. A late read of this one would hide a missed trigger.
-        test.await_changes("minimal", records + 2);
-    };
-    update_through("CREATE VIEW through AS SELECT id, n FROM checked", "through");
-    if test.server.flavor == Flavor::MySql {
-        // The binlog has the new name one second before `information_schema`.
-        let rename = "SET GLOBAL binlog_group_commit_sync_delay = 1000000; \
-                      RENAME TABLE through TO renamed; SET GLOBAL binlog_group_commit_sync_delay = 0";
-        update_through(rename, "renamed");
-    }
-
-    // Neither the binlog nor `information_schema` shows this trigger to the pipe.
     test.server.sql(
-        "SET sql_log_bin = 0; \
-         CREATE TRIGGER audit AFTER UPDATE ON checked FOR EACH ROW UPDATE minimal SET n = 9",
+        "SET sql_log_bin = 0; SET GLOBAL log_bin_trust_function_creators = ON;
+         CREATE VIEW through AS SELECT id, n FROM minimal;
+         CREATE TRIGGER audit AFTER UPDATE ON checked FOR EACH ROW UPDATE minimal SET n = 9;
+         DELIMITER $
+         CREATE FUNCTION bump() RETURNS int BEGIN UPDATE minimal SET n = n + 1; RETURN 1; END$",
     );
-    test.server.sql("SET binlog_format = STATEMENT; UPDATE checked SET n = 0");
-    test.await_status("shop.checked was changed with statement logging");
-    test.server.sql("GRANT TRIGGER ON shop.* TO keld");
-    test.follow(&["--replace"]);
-    test.await_equal("minimal");
+    for statement in ["UPDATE through SET n = 7", "UPDATE checked SET n = 0", "SELECT bump()"] {
+        test.server.sql(&format!("SET binlog_format = STATEMENT; {statement}"));
+        test.await_equal("minimal");
+    }
+}
+
+/// A client whose character set is Latin-1 truncates a table.
+fn check_character_sets(test: &Fixture) {
+    test.server.sql("CREATE TABLE größe (id int PRIMARY KEY) SELECT 1 AS id");
+    test.await_changes("gr__e", 1);
+    test.server.sql_in_latin1(b"TRUNCATE gr\xf6\xdfe");
+    assert_eq!(test.await_changes("gr__e", 2)[1].value["op"], "t");
+}
+
+/// An excluded column stays excluded, and sinks learn what became of the other names.
+fn check_renames(test: &Fixture) {
+    test.try_follow("db", &["--replace", "source.exclude.columns=users.password"]).ok();
+    test.await_status("users.password in source.exclude.columns matches no column");
+    test.server.sql(
+        "CREATE TABLE users (id int PRIMARY KEY, password text, Name text, age int, n int) \
+         SELECT 1 AS id, 1 AS n",
+    );
+    test.await_equal("users");
+    await_table(&test.node, ("db", "shop.users"), "current", "");
+
+    test.server.sql(
+        "ALTER TABLE users CHANGE password hash text, RENAME COLUMN name TO title, DROP age; \
+         UPDATE users SET hash = 'hunter2', n = 2",
+    );
+    test.await_equal("users");
+    let lost = json!({ "Name": "title", "age": null });
+    await_description(&test.node, "db.shop.users", "lost_columns", &lost);
+
+    test.server.sql("RENAME TABLE users TO people; UPDATE people SET n = 3");
+    assert!(test.await_equal("people").starts_with('|'), "it replaces the rows of the old name");
+    let end = json!({ "renamed": { "topic": "db.shop.people" } });
+    await_description(&test.node, "db.shop.users", "end", &end);
+    let changes = ["users", "people"].map(|table| test.await_changes(table, 1));
+    assert!(!format!("{changes:?}").contains("hunter2"));
+}
+
+/// A table waits while a cascade could reach it through a table that the pipe may not read.
+fn check_hidden_parent(test: &Fixture) {
+    test.server.sql(
+        "CREATE TABLE percona.hosts (id int PRIMARY KEY) SELECT 1 AS id; \
+         CREATE TABLE probes (id int PRIMARY KEY, n int, \
+             FOREIGN KEY (n) REFERENCES percona.hosts (id) ON DELETE CASCADE); \
+         INSERT INTO probes VALUES (1, 1)",
+    );
+    await_table(&test.node, ("db", "shop.probes"), "failed", "through table percona.hosts");
+    test.server.sql("GRANT SELECT ON percona.hosts TO keld");
+    test.await_equal("probes");
 }
 
 #[test]

@@ -53,7 +53,7 @@ fn check_exactly_once(test: &mut Fixture) {
     // This one stays prepared while the node restarts, which loses its records.
     test.server.sql("XA START 'x'; UPDATE small SET n = 1; XA END 'x'; XA PREPARE 'x'");
     test.server.sql(
-        "INSERT INTO ledger (n, padding) SELECT 2, REPEAT('a', 9000) FROM digits a, digits b, digits c",
+        "INSERT INTO ledger (n, padding) SELECT 2, REPEAT('a', 24000) FROM digits a, digits b, digits c",
     );
     test.await_changes("ledger", before + 1);
     test.node.kill();

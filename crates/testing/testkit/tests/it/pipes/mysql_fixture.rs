@@ -75,7 +75,7 @@ impl Server {
         server.run();
 
         let user = format!("CREATE USER keld IDENTIFIED BY \"{PASSWORD}\"");
-        finish(spawn(server.client(), &format!("CREATE DATABASE shop CHARSET utf8mb4; {user}")))
+        finish(spawn(server.client(), format!("CREATE DATABASE shop CHARSET utf8mb4; {user}")))
             .expect("created");
         server
     }
@@ -241,6 +241,13 @@ impl Server {
         spawn(client, sql)
     }
 
+    /// Runs statements that must succeed, as a client whose character set is Latin-1.
+    pub(super) fn sql_in_latin1(&self, sql: &[u8]) {
+        let mut client = self.client();
+        client.args(["--default-character-set=latin1", "shop"]);
+        finish(spawn(client, sql)).expect("it succeeds");
+    }
+
     /// Runs statements that must succeed, and returns their output.
     #[track_caller]
     pub(super) fn sql(&self, sql: &str) -> String {
@@ -248,11 +255,11 @@ impl Server {
     }
 }
 
-fn spawn(mut command: Command, input: &str) -> Child {
+fn spawn(mut command: Command, input: impl AsRef<[u8]>) -> Child {
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().expect("it runs");
     // After an error, the program stops reading.
-    child.stdin.take().expect("piped").write_all(input.as_bytes()).ok();
+    child.stdin.take().expect("piped").write_all(input.as_ref()).ok();
     child
 }
 

@@ -70,7 +70,7 @@ const OTHERS: &[Sample] = &[
     ("date", "'0000-00-00'", "null"),
     ("datetime", "'2026-00-15'", "null"),
     ("timestamp NULL", "0", "null"),
-    ("date NOT NULL", "'0000-00-00'", "0"),
+    ("date NOT NULL", "'0000-00-00'", "null"),
 ];
 
 const OF_MYSQL: &[Sample] = &[

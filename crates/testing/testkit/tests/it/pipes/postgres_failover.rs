@@ -1,7 +1,9 @@
-//! A source with a failover slot continues on a promoted standby of PostgreSQL 17.
+//! A source with a failover slot continues on a promoted standby of PostgreSQL 17, and its
+//! snapshots outlast the `transaction_timeout` of that version.
 
 use super::postgres_fixture::{Database, install_postgres_17};
-use super::{node, try_read};
+use super::{await_table, node, try_read};
+use crate::transactions::commands::keld;
 use keld_testkit::eventually;
 use serde_json::Value;
 
@@ -42,4 +44,12 @@ fn a_promoted_standby_continues_the_stream_without_a_snapshot() {
     standby.port.clone_from(&primary.port);
     standby.restart_with(&[]);
     await_events("rcd");
+
+    standby.sql(
+        "CREATE TABLE large AS SELECT generate_series(1, 400000) AS id;
+         ALTER DATABASE postgres SET transaction_timeout = '1s'",
+    );
+    await_table(&node, ("db", "public.large"), "current", "");
+    keld(&node, &["pipe", "resync", "large"], "").expect("read again");
+    assert!(!node.output().contains("snapshot of public.large failed"));
 }

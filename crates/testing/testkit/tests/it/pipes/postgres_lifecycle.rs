@@ -2,7 +2,7 @@
 //! databases.
 
 use super::postgres_fixture::{Database, PASSWORD};
-use super::{create, node, try_read};
+use super::{await_table, create, node, try_read};
 use crate::transactions::commands::keld;
 use keld_testkit::{TestNode, eventually, free_port, setup};
 use rustix::process::{Pid, Signal, kill_process};
@@ -274,7 +274,7 @@ fn neither_a_huge_row_nor_a_restored_database_loses_a_change() {
     await_note("existing");
     database
         .sql(&format!("INSERT INTO notes VALUES (3, {huge}), (4, 'streamed'); DELETE FROM notes"));
-    await_note("streamed");
+    await_record(&node, "db-errors", "%s\n", "streamed");
     for id in [1, 3] {
         await_record(
             &node,
@@ -283,6 +283,9 @@ fn neither_a_huge_row_nor_a_restored_database_loses_a_change() {
             &format!("{{\"id\":{id}}} __keld.oversized=7000"),
         );
     }
+
+    await_table(&node, ("db", "public.notes"), "failed", "too large");
+    keld(&node, &["pipe", "resync", "notes"], "").expect("read again");
 
     let await_warning = |text: &str| {
         eventually(&format!("the status has {text}"), || {
@@ -308,7 +311,6 @@ fn neither_a_huge_row_nor_a_restored_database_loses_a_change() {
     resume();
     database.sql("INSERT INTO ballast SELECT generate_series(1, 1000); INSERT INTO notes VALUES (5, 'undone')");
     await_note("undone");
-    await_warning("copies of db.public.notes lack rows or changes that went to db-errors");
     assert!(!node.output().contains("restored"), "a restart is not a restore");
     pause(&mut database);
     std::fs::remove_dir_all(&live).expect("removed");

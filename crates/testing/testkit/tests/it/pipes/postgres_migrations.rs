@@ -355,8 +355,8 @@ fn empty_arrays_and_generated_columns_are_copied_and_what_cannot_be_is_named() {
     );
     let more = ["source.snapshot.migrations=false", "source.generated.columns=true", "--replace"];
     test.database.follow(&test.node, "db", &more);
-    test.await_status("db", "running", "copies can lose rows of public.ranks when");
-    test.await_status("db", "running", "changes have no values for public.odd.custom (generated)");
+    test.database.sql("INSERT INTO ranks VALUES (1), (2); UPDATE ranks SET id = 3 - id");
+    await_table(&test.node, ("db", "public.ranks"), "failed", "shifted a deferrable key");
 
     test.database.sql(
         "INSERT INTO sums VALUES (2); UPDATE sums SET id = 3 WHERE id = 1; UPDATE odd SET id = id;
@@ -400,12 +400,8 @@ fn a_new_table_joins_a_sink_whose_pattern_matches_it() {
     test.await_status("copy", "running", "the copy of shop_b lacks changes that were rejected");
 
     test.database.sql("DROP TABLE shop_b");
-    test.await_status("db", "running", "copies stay as they are for public.shop_b");
+    await_table(&test.node, ("db", "public.shop_b"), "behind", "it is dropped");
     test.keld(&["topic", "delete", "db.public.shop_b"]);
-    eventually("the table is retired", || {
-        let status = test.keld(&["pipe", "list", "-o", "json"]);
-        (!status.contains("copies stay")).then_some(()).ok_or(status)
-    });
     assert_eq!(test.keld(&["pipe", "verify", "copy"]).matches("equal").count(), 1);
 
     // A table that exists is compared even without its topic.

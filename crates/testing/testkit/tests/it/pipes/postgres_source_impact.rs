@@ -2,7 +2,7 @@
 //! changes that it cannot capture.
 
 use super::postgres_fixture::{Database, PASSWORD};
-use super::{Killed, node, try_read};
+use super::{Killed, await_table, node, try_read};
 use crate::transactions::commands::keld;
 use keld_testkit::{TestNode, eventually};
 use serde_json::Value;
@@ -28,6 +28,25 @@ impl Fixture {
     /// its Debezium operation code and the row's `id`.
     #[track_caller]
     fn await_events(&self, topic: &str, expected: &str) {
+        self.await_events_that(topic, expected, |events| events == expected);
+    }
+
+    /// Waits until `topic` has the events `first`, and its repeated snapshots end with `last`.
+    #[track_caller]
+    fn await_read_again(&self, topic: &str, first: &str, last: &str) {
+        self.await_events_that(topic, &format!("{first} … {last}"), |events| {
+            let rest = events.strip_prefix(first).filter(|rest| rest.ends_with(last));
+            rest.is_some_and(|rest| rest.split_whitespace().all(|it| it.starts_with('r')))
+        });
+    }
+
+    #[track_caller]
+    fn await_keyless(&self, table: &str) {
+        await_table(&self.node, ("db", &format!("public.{table}")), "current", "only inserts");
+    }
+
+    #[track_caller]
+    fn await_events_that(&self, topic: &str, expected: &str, is_expected: impl Fn(&str) -> bool) {
         eventually(&format!("{topic} has {expected}"), || {
             let lines = try_read(&self.node, topic, "%s\n")?;
             let events = lines.iter().filter_map(|line| serde_json::from_str::<Value>(line).ok());
@@ -36,7 +55,7 @@ impl Fixture {
                 format!("{}{}", event["op"].as_str().unwrap_or_default(), row["id"])
             });
             let events = events.collect::<Vec<_>>().join(" ");
-            if events == expected { Ok(()) } else { Err(events) }
+            if is_expected(&events) { Ok(()) } else { Err(events) }
         });
     }
 
@@ -106,17 +125,14 @@ fn update_and_delete_work_on_every_kind_of_table() {
     }
     test.resume("db");
     for table in ["keyless", "deferred", "muted", "child", "late", "part"] {
-        test.await_events(&format!("db.public.{table}"), "c2 c3");
+        test.await_read_again(&format!("db.public.{table}"), "c2 c3", "r2");
+        test.await_keyless(table);
     }
-    for table in ["whole", "indexed", "late_keyed"] {
+    test.await_events("db.public.indexed", "c2 c3 u2 d3 tnull");
+    for table in ["whole", "late_keyed"] {
         test.await_events(&format!("db.public.{table}"), "c2 c3 u2 d3");
     }
-    test.await_status(
-        "db",
-        "UPDATE and DELETE are not captured for public.child, public.deferred, public.indexed, \
-         public.keyless, public.late, public.muted, public.part (no replica identity)",
-    );
-    test.await_status("db", "no changes are captured for public.scratch");
+    await_table(&test.node, ("db", "public.scratch"), "failed", "unlogged");
 
     // A migration replaces the key in one transaction. The snapshot shows what changed meanwhile.
     test.database.sql(
@@ -155,10 +171,10 @@ fn the_publication_of_an_earlier_release_is_repaired_without_losing_a_change() {
     test.resume("db");
     test.await_status("db", "waiting for transactions");
     writeln!(input, "COMMIT;").expect("written");
-    test.await_status("db", "not captured for public.keyless");
+    test.await_keyless("keyless");
     test.change("keyless");
     test.database.sql("DELETE FROM keyed WHERE id = 1");
-    test.await_events("db.public.keyless", "c1 c9 c2 c3");
+    test.await_read_again("db.public.keyless", "c1 c9 c2 c3", "r1 r9 r2");
     test.await_events("db.public.keyed", "r1 c2 c3 u2 d3 d1");
 }
 
@@ -175,11 +191,11 @@ fn a_non_superuser_pipe_handles_primary_key_and_table_list_changes() {
     test.await_events("db.public.orders", "r1");
     test.database.sql("SET ROLE app; CREATE TABLE part PARTITION OF parts DEFAULT");
     test.change("parts");
-    test.await_events("db.public.part", "c2 c3");
+    test.await_read_again("db.public.part", "c2 c3", "r2");
     test.database.sql("ALTER TABLE orders DROP CONSTRAINT orders_pkey");
-    test.await_status("db", "not captured for public.orders, public.part");
+    test.await_keyless("orders");
     test.change("orders");
-    test.await_events("db.public.orders", "r1 c2 c3");
+    test.await_events("db.public.orders", "r1 c2 c3 r1 r2");
 
     test.pause("db");
     keld(&test.node, &["pipe", "delete", "db"], "").expect("deleted");
@@ -187,7 +203,7 @@ fn a_non_superuser_pipe_handles_primary_key_and_table_list_changes() {
     test.await_events("db.public.refunds", "r1");
     test.change("refunds");
     test.await_events("db.public.refunds", "r1 c2 c3 u2 d3");
-    test.await_events("db.public.orders", "r1 c2 c3");
+    test.await_events("db.public.orders", "r1 c2 c3 r1 r2");
 }
 
 #[test]

@@ -96,10 +96,9 @@ fn a_copy_equals_its_source() {
     ));
     await_copy();
 
-    // The snapshot and the stream give a row the same key, and the oversized change is kept.
+    // The snapshot and the stream give a row the same key, and a change above 1 MiB is written.
     for (topic, count, expected) in [
-        ("shop.public.Order_Lines", 2, &[r#"{"code":"a"}"#][..]),
-        ("shop-errors", 1, &[r#"{"code":"a"}"#]),
+        ("shop.public.Order_Lines", 3, &[r#"{"code":"a"}"#][..]),
         ("shop.public.articles", 5, &[r#"{"id":1}"#, r#"{"id":2}"#]),
     ] {
         let keys = eventually(topic, || {
