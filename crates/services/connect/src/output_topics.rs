@@ -80,7 +80,7 @@ pub(crate) fn batch_bytes(record: &ProducerRecord) -> usize {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct TopicLimits {
     pub(crate) record_bytes_max: usize,
-    is_compacted: bool,
+    pub(crate) is_compacted: bool,
     read_at: Monotonic,
 }
 

@@ -367,7 +367,10 @@ impl SinkRunner<'_> {
         let steps = &self.job.pipe.steps;
         let schema = match self.decoder.decode(item).await? {
             Ok(schema) => schema,
-            Err(error) => return Ok(Err(("schema".to_owned(), error.to_string()))),
+            Err(error) => {
+                self.job.pipe.withhold(item);
+                return Ok(Err(("schema".to_owned(), error.to_string())));
+            }
         };
         let is_kept = match self.lookups.carry(item) {
             Ok(is_kept) => is_kept,
@@ -376,6 +379,7 @@ impl SinkRunner<'_> {
 
         self.decoder.after_steps(item, schema.as_deref(), steps);
         if is_kept {
+            self.job.pipe.check_key(item, false).map_err(PipeError::config)?;
             self.job.report.matches.take_warning(item);
         }
         Ok(Ok(is_kept))

@@ -255,7 +255,10 @@ impl SourceWriter {
     ) -> Result<Option<PreparedRecord>, WriteError> {
         self.lookups.ready().await;
         let carried = match keld_pipes::postgres::oversized_row_error(&item) {
-            Some(failure) => Err(failure),
+            Some(failure) => {
+                self.pipe.withhold(&mut item);
+                Err(failure)
+            }
             None => self.lookups.carry(&mut item),
         };
         let class = self.pipe.class_of(classes, &item);
@@ -275,6 +278,7 @@ impl SourceWriter {
                         Box::pin(self.open_topic(&topics, &topic, classes, own)).await?
                     }
                 };
+                self.pipe.check_key(&item, limits.is_compacted).map_err(PipeError::config)?;
                 let headers =
                     item.headers.iter().cloned().map(|(key, value)| Header { key, value });
                 let record = ProducerRecord {

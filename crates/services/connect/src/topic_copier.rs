@@ -207,7 +207,8 @@ impl TopicCopier<'_> {
 
             let carried = self.lookups.carry(&mut item);
             // A key or value that no transform changes keeps its bytes, and so its schema.
-            if !steps.iter().any(Transform::changes_key) {
+            let is_key_hidden = item.hidden_key.is_some() || item.key.is_none();
+            if !is_key_hidden && !steps.iter().any(Transform::changes_key) {
                 item.key = key;
                 item.key_types = key_types;
             } else {
@@ -256,6 +257,7 @@ impl TopicCopier<'_> {
             Some(limits) => limits,
             None => self.topics.ensure_like(&topic, &source.topic).await?,
         };
+        self.job.pipe.check_key(&item, limits.is_compacted).map_err(PipeError::config)?;
         let output = self.output(TopicName::new(topic), item, source.partition);
         Ok(match self.topics.violation(limits, &output).await {
             None => Ok(Some(output)),

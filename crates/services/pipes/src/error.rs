@@ -237,6 +237,20 @@ pub enum RecordError {
     /// A condition cannot be decided.
     #[error("{0}")]
     Undecided(keld_filter::Undecided),
+    /// A field cannot be hidden, because the text that may have it was not parsed.
+    #[error(
+        "step.{parse} does not match the text, so step.{hiding} cannot find and hide its field: \
+         correct the pattern, make its group optional, or mask the text itself with a pattern"
+    )]
+    Unmatched {
+        /// The number of the `parse` transform.
+        parse: usize,
+        /// The number of the `mask` or `remove` transform.
+        hiding: usize,
+    },
+    /// The named transform has failed, and its error may quote a value that the pipe hides.
+    #[error("`{0}` failed, for a reason that may quote a hidden field: `keld pipe test` shows it")]
+    Concealed(String),
     /// The expression of `compute` fails on the record's values.
     #[error("cannot compute the field: {0}")]
     Compute(String),

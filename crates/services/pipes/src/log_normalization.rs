@@ -71,9 +71,10 @@ const PYTHON_FIELDS: [&str; 8] = [
     "threadName",
 ];
 const SEVERITY_NUMBERS: [&str; 2] = ["severityNumber", "severity_number"];
-const LOGGERS: [&str; 5] = ["logger", "logger_name", "loggerName", "log.logger", "target"];
+pub(crate) const LOGGERS: [&str; 5] =
+    ["logger", "logger_name", "loggerName", "log.logger", "target"];
 const MESSAGES: [&str; 4] = ["message", "msg", "body", "text"];
-const SERVICES: [&str; 4] = ["service", "service.name", "service_name", "application"];
+pub(crate) const SERVICES: [&str; 4] = ["service", "service.name", "service_name", "application"];
 pub(crate) const TRACES: [&str; 4] = ["trace_id", "traceId", "trace.id", "traceid"];
 pub(crate) const SPANS: [&str; 4] = ["span_id", "spanId", "span.id", "spanid"];
 const MORE: [&str; 2] = ["attrs", "attributes"];

@@ -33,8 +33,8 @@ use crate::event_priority_class::{Class, Classes};
 use crate::log_layout::dates::LogZone;
 use crate::lookup_tables::LookupTables;
 use crate::pipe_owner::OWNER_SETTING;
-use crate::pipe_record::Item;
-use crate::transform::{MatchCounts, Transform, steps};
+use crate::pipe_record::{Item, Payload};
+use crate::transform::{MatchCounts, Transform, hiding, steps};
 use crate::type_headers::TypeHeaders;
 use crate::url_redaction::{HIDDEN, is_url, redact, redact_with_path};
 
@@ -386,6 +386,11 @@ impl Pipe {
             .parse()
             .map_err(|_| invalid_value(LOGICAL_TYPES, flag, "must be true or false".to_owned()))?;
         let mut steps = steps(settings)?;
+        let source_key = match &way {
+            PipeDirection::In { options, .. } => options.text("key"),
+            PipeDirection::Out { .. } => "",
+        };
+        hiding::link(&mut steps, source_key);
         // The source reports a zone that is unknown.
         if let PipeDirection::In { options, .. } = &way
             && let Some(Ok(zone)) = options.0.get("zone").map(|name| LogZone::parse(name))
@@ -493,6 +498,7 @@ impl Pipe {
         matches: &MatchCounts,
     ) -> Result<bool, StageError> {
         if let Some(reason) = item.parse_error.take() {
+            self.withhold(item);
             let error = RecordError::Unparsed(reason);
             return Err(StageError { stage: "source".to_owned(), error });
         }
@@ -500,20 +506,21 @@ impl Pipe {
 
         let stored_types = item.types.clone();
         let is_kept = latest.run_steps(item, &self.steps, |index, step, item| {
-            let failed = |error| StageError { stage: format!("step.{}", index + 1), error };
             if step.skips(item) {
                 return Ok(true);
             }
-            if step.is_protective() {
-                matches.record(index, step.hide(item).map_err(failed)?);
-                return Ok(true);
-            }
-            let is_kept = step.apply(item, latest).map_err(failed)?;
+            let is_kept = step.apply(item, latest).map_err(|error| StageError {
+                stage: format!("step.{}", index + 1),
+                error: hiding::conceal(&self.steps, index, item, latest, error),
+            })?;
             let of_schema = step.subject().and_then(|_| latest.schema.as_ref()?.warning());
             if let Some(warning) = item.warning.take().or(of_schema) {
                 matches.warn(index, warning);
             }
-            matches.record(index, !std::mem::take(&mut item.has_missed) && is_kept);
+            let has_missed = std::mem::take(&mut item.has_missed);
+            if !step.is_protective() || item.value != Payload::Nothing {
+                matches.record(index, !has_missed && is_kept);
+            }
             Ok(is_kept)
         })?;
 

@@ -12,6 +12,7 @@ use keld_schemas::change_event::is_keld_source;
 use keld_schemas::{Node, NodeMut, Schema, Segment, TypeTree};
 
 use crate::error::RecordError;
+use crate::hiding_state::{HiddenKey, Provenance};
 
 /// The bytes that the JSON text of a small record takes.
 const TEXT_CAPACITY: usize = 256;
@@ -63,6 +64,10 @@ pub struct Item {
     pub latest: Option<LatestSchema>,
     /// A warning for the pipe's status, until it is reported.
     pub warning: Option<&'static str>,
+    /// The texts from which fields were parsed, if the pipe hides fields.
+    pub provenance: Option<Box<Provenance>>,
+    /// Set if a `mask` or `remove` has changed the key.
+    pub hidden_key: Option<HiddenKey>,
 }
 
 /// The latest Avro schema of an older value's topic.

@@ -19,6 +19,7 @@
 //!
 //! Conditions have the syntax of `keld consume --where`.
 
+pub(crate) mod hiding;
 mod log4j_pattern;
 mod mask;
 mod match_counts;
@@ -29,6 +30,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Map, Value};
 
+use self::hiding::{Hide, HidingDuties};
 use self::mask::Mask;
 pub use self::match_counts::MatchCounts;
 use self::parse::Parse;
@@ -39,7 +41,7 @@ use crate::expression::{Assignment, parse_assignment};
 use crate::log_layout::dates::LogZone;
 use crate::lookup_tables::LookupTables;
 use crate::pipe_record::{Item, Payload, within_row};
-use keld_filter::{Condition, JsonPath, PathPattern};
+use keld_filter::{Condition, JsonPath};
 use keld_schemas::{Node, NodeMut, Readable, TypeTree};
 
 const UNTYPED_TIMESTAMP: &str = "`typed` writes `seconds` and `nanos` without a schema as a \
@@ -51,6 +53,7 @@ pub struct Transform {
     /// The transform as written in the configuration.
     pub text: String,
     action: Action,
+    duties: HidingDuties,
 }
 
 #[derive(Clone, Debug)]
@@ -60,8 +63,7 @@ enum Action {
     Filter(Condition),
     Rename { from: JsonPath, to: JsonPath },
     Project(Vec<JsonPath>),
-    Remove(Vec<PathPattern>),
-    Mask(Mask),
+    Hide(Hide),
     Compute(Assignment),
     Key(JsonPath),
     Enrich { topic: String, key: JsonPath, place: JsonPath, is_needed: bool },
@@ -88,7 +90,7 @@ impl Transform {
     pub fn parse(text: &str) -> Result<Self, InvalidTransform> {
         let text = text.trim();
         let action = Self::parse_action(text).map_err(InvalidTransform)?;
-        Ok(Self { text: text.to_owned(), action })
+        Ok(Self { text: text.to_owned(), action, duties: HidingDuties::default() })
     }
 
     fn parse_action(text: &str) -> Result<Action, String> {
@@ -132,13 +134,13 @@ impl Transform {
                 if rest.is_empty() || !words(rest).all(|word| word.starts_with('.')) {
                     return Err(wrong(r#"remove .attrs.password ."Card Number""#));
                 }
-                let paths: Result<_, _> = words(rest).map(PathPattern::parse).collect();
-                Action::Remove(paths.map_err(|error| error.to_string())?)
+                Action::Hide(Hide::new(words(rest), None).map_err(|error| error.to_string())?)
             }
             "mask" => match first_word(rest) {
                 (path, arguments) if path.starts_with('.') => {
-                    let mask = Mask::parse(path, arguments);
-                    Action::Mask(mask.map_err(|error| {
+                    let mask =
+                        Mask::parse(arguments).and_then(|it| Ok(Hide::new([path], Some(it))?));
+                    Action::Hide(mask.map_err(|error| {
                         format!("invalid transform `{text}`: {error}; for example, write `{MASK}`")
                     })?)
                 }
@@ -201,9 +203,9 @@ impl Transform {
     }
 
     /// Whether `item` passes untouched. A tombstone must reach the target, or its key would never be
-    /// deleted there.
+    /// deleted there. `mask` and `remove` examine that key.
     pub fn skips(&self, item: &Item) -> bool {
-        matches!(item.value, Payload::Nothing) && self.changes_value()
+        matches!(item.value, Payload::Nothing) && self.changes_value() && !self.is_protective()
     }
 
     /// Whether the transform may put an object at another path, or replace one.
@@ -231,13 +233,12 @@ impl Transform {
 
     /// Whether the transform hides data, so that it is a risk if it matches nothing.
     pub fn is_protective(&self) -> bool {
-        matches!(self.action, Action::Mask(_) | Action::Remove(_))
+        matches!(self.action, Action::Hide(_))
     }
 
     /// A warning about a transform that is valid, but probably not what was meant.
     pub fn warning(&self) -> Option<String> {
-        let Action::Mask(mask) = &self.action else { return None };
-        let pattern = mask.doubtful_pattern()?;
+        let pattern = self.as_hide()?.mask()?.doubtful_pattern()?;
         Some(format!(
             "`{}` masks only the matches of `{pattern}`; put a pattern in single quotes, and write \
              a field name with spaces as .\"Card Number\"",
@@ -247,8 +248,7 @@ impl Transform {
 
     /// Why a new pipe must not have this transform, although a stored one can run with it.
     pub fn mistake(&self) -> Option<String> {
-        let Action::Mask(mask) = &self.action else { return None };
-        let mistake = mask.mistake()?;
+        let mistake = self.as_hide()?.mask()?.mistake()?;
         Some(format!("invalid transform `{}`: {mistake}; for example, write `{MASK}`", self.text))
     }
 
@@ -314,24 +314,8 @@ impl Transform {
         }
     }
 
-    /// Applies a `mask` or `remove` transform. Returns whether it changed the item.
-    pub(crate) fn hide(&self, item: &mut Item) -> Result<bool, RecordError> {
-        match &self.action {
-            Action::Mask(mask) => Ok(mask.apply(&mut item.node_mut()?)),
-            Action::Remove(paths) => {
-                let mut root = item.node_mut()?;
-                let mut is_found = false;
-                for path in paths {
-                    is_found |= path.remove(&mut root);
-                }
-                Ok(is_found)
-            }
-            _ => Ok(false),
-        }
-    }
-
-    /// Applies the transform. Returns false if the item is filtered out.
-    pub fn apply(&self, item: &mut Item, latest: &LookupTables) -> Result<bool, RecordError> {
+    /// The part of [`Self::apply`] that does not depend on the pipe's other transforms.
+    fn apply_action(&self, item: &mut Item, latest: &LookupTables) -> Result<bool, RecordError> {
         let holds = |when: &Option<Condition>| when.as_ref().map_or(Ok(true), |when| item.is(when));
         match &self.action {
             _ if self.skips(item) => {}
@@ -369,9 +353,7 @@ impl Transform {
                     path.move_to(&mut all, &mut root).map_err(RecordError::Path)?;
                 }
             }
-            Action::Remove(_) | Action::Mask(_) => {
-                self.hide(item)?;
-            }
+            Action::Hide(hide) => item.has_missed = !hide.hides(item)?,
             Action::Compute(assignment) => assignment.apply(item)?,
             Action::Key(path) => {
                 item.json()?;

@@ -11,6 +11,7 @@ const OUTCOMES = {
   written: ['good', 'passes'],
   dropped: ['quiet', 'filtered out'],
   dead_letter: ['critical', 'dead letter'],
+  stops: ['critical', 'stops the pipe'],
   too_large: ['warning', 'too large to test'],
 };
 

@@ -74,18 +74,25 @@ async fn take(guard: Arc<RequestGuard>, request: Request) -> Response {
         Err(error) => return refusal(StatusCode::BAD_REQUEST, &error.to_string()),
     };
     match ctx.writer.write(posted(&ctx.options, values, ctx.now_ns())).await {
-        Ok(tally) => answer(StatusCode::OK, &told(&tally)),
+        Ok(tally) => response(&tally, &ctx.pipe.errors),
         Err(refused) => http_server::later(&refused),
     }
 }
 
-/// Builds the JSON response to an ingest request: the request's event counts, summed over all event
-/// classes.
-fn told(tally: &EventCounts) -> Value {
+/// The response to an ingest request, with its event counts, summed over all event classes. Events
+/// that the pipe has only filtered or sampled out are no failure of the sender.
+fn response(tally: &EventCounts, dead_letter_topic: &str) -> Response {
     let mut all = keld_pipes::Counts::default();
     tally.values().for_each(|counts| all.add(*counts));
     let counts = all.named().into_iter().filter(|(name, count)| *name == "written" || *count > 0);
-    counts.map(|(name, count)| (name.to_owned(), json!(count))).collect::<Map<_, _>>().into()
+    let mut body: Map<_, _> = counts.map(|(name, count)| (name.to_owned(), json!(count))).collect();
+    if all.written > 0 || all.errors == 0 {
+        return answer(StatusCode::OK, &body.into());
+    }
+
+    let error = format!("no event was written: topic {dead_letter_topic} has the reasons");
+    body.insert("error".to_owned(), error.into());
+    answer(StatusCode::UNPROCESSABLE_ENTITY, &body.into())
 }
 
 /// One JSON value from a request body.

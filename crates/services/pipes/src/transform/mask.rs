@@ -3,24 +3,18 @@
 //! A pattern may be unquoted, so a mistyped argument would be a pattern that hides nothing. Stored
 //! pipes must keep running, so such a pattern is parsed, and reported separately.
 
-use keld_filter::{InvalidCondition, JsonPathError, PathPattern};
-use keld_schemas::unchanged_toast::is_unchanged;
-use keld_schemas::{NodeMut, TypeTree};
+use keld_filter::{InvalidCondition, JsonPathError};
 use regex::{Captures, Regex};
-use serde_json::Value;
 
 /// The character that replaces each hidden character.
 const MASK: char = '*';
 
 #[derive(Clone, Debug)]
 pub(super) struct Mask {
-    path: PathPattern,
     /// The number of trailing characters that stay visible.
     keep: usize,
     pattern: Option<Regex>,
     is_pattern_quoted: bool,
-    /// Finds the field in a line that is not valid JSON.
-    in_text: Option<Regex>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -45,9 +39,8 @@ pub(super) enum Mistake<'a> {
 }
 
 impl Mask {
-    /// Parses the field, and the `arguments` after it.
-    pub(super) fn parse(path: &str, arguments: &str) -> Result<Self, InvalidMask> {
-        let path = PathPattern::parse(path)?;
+    /// Parses the `arguments` after the field.
+    pub(super) fn parse(arguments: &str) -> Result<Self, InvalidMask> {
         let (keep, rest) = match split_word(arguments) {
             ("keep", after) if !after.is_empty() => {
                 let (number, rest) = split_word(after);
@@ -61,8 +54,15 @@ impl Mask {
         let pattern = (!rest.is_empty()).then(|| Regex::new(text)).transpose();
         let pattern = pattern.map_err(|error| InvalidCondition::of_pattern(text, &error))?;
 
-        let in_text = path.last_field().and_then(field_in_text);
-        Ok(Self { path, keep, pattern, is_pattern_quoted: quoted.is_some(), in_text })
+        Ok(Self { keep, pattern, is_pattern_quoted: quoted.is_some() })
+    }
+
+    pub(super) fn keep(&self) -> usize {
+        self.keep
+    }
+
+    pub(super) fn pattern(&self) -> Option<&Regex> {
+        self.pattern.as_ref()
     }
 
     fn unquoted_pattern(&self) -> Option<&str> {
@@ -95,48 +95,8 @@ impl Mask {
         }
     }
 
-    /// Masks the field. Returns whether a character was hidden.
-    pub(super) fn apply(&self, root: &mut NodeMut<'_>) -> bool {
-        let mut is_changed = false;
-        let mut mask = |text: &str| {
-            let hidden = self.mask(text);
-            is_changed |= hidden != text;
-            hidden
-        };
-        let is_found = self.path.change(root, &mut |node| {
-            // A masked placeholder would overwrite the large value that it stands for.
-            if node.value.is_null() || is_unchanged(node.value) {
-                return;
-            }
-            let hidden = match (node.as_node().decimal(), &*node.value) {
-                (Some(digits), _) => mask(&digits),
-                (None, Value::String(text)) => mask(text),
-                (None, other) => mask(&other.to_string()),
-            };
-            // Only bytes that are untouched keep their type.
-            if *node.value != hidden || node.as_node().scale().is_some() {
-                *node.value = hidden.into();
-                *node.types = TypeTree::Plain;
-            }
-        });
-        if is_found {
-            return is_changed;
-        }
-
-        // A line that is not valid JSON is kept whole, as the value or the event's message.
-        let event = &mut *root.value;
-        let line = if event.is_string() { Some(event) } else { event.get_mut("msg") };
-        if let (Some(field), Some(Value::String(text))) = (&self.in_text, line) {
-            let mask_value = |found: &Captures<'_>| {
-                let (_, [name, value]) = found.extract();
-                format!("{name}{}", mask(value))
-            };
-            *text = field.replace_all(text, mask_value).into_owned();
-        }
-        is_changed
-    }
-
-    fn mask(&self, text: &str) -> String {
+    /// `text` with each hidden character replaced.
+    pub(super) fn mask(&self, text: &str) -> String {
         let Some(pattern) = &self.pattern else { return masked(text, self.keep) };
         let mask_match = |found: &Captures<'_>| masked(&found[0], self.keep);
         pattern.replace_all(text, mask_match).into_owned()
@@ -165,21 +125,8 @@ fn is_plain(text: &str) -> bool {
     !text.contains(|letter| r"\.+*?()[]{}|^$".contains(letter))
 }
 
-/// Finds the field `name` in malformed JSON, also in single quotes as Python prints it. The value
-/// extends to the next quote, and an array or an object to the end of the line.
-fn field_in_text(name: &str) -> Option<Regex> {
-    let name = regex::escape(name);
-    let in_text = format!(
-        r#"(["']{name}["']\s*:\s*)([\[{{].*)|(["']{name}["']\s*:\s*')((?:[^'\\]|\\.)*)|(["']{name}["']\s*:\s*"?)((?:[^"\\]|\\.)*)"#
-    );
-    // Also finds it in JSON that is escaped inside a string, and in logfmt's `name=value`.
-    let in_text = format!(
-        r#"{in_text}|(\\"{name}\\"\s*:\s*(?:\\")?)([^"\\]*)|(\b{name}=")((?:[^"\\]|\\.)*)|(\b{name}=')([^']*)|(\b{name}=)(\S*)"#
-    );
-    Regex::new(&in_text).ok()
-}
-
-fn masked(text: &str, keep: usize) -> String {
+/// `text` with all but the last `keep` characters replaced.
+pub(super) fn masked(text: &str, keep: usize) -> String {
     let kept_from = text.char_indices().rev().take(keep).last().map_or(text.len(), |(at, _)| at);
     let (head, kept) = text.split_at(kept_from);
     let hidden = if head.is_ascii() { head.len() } else { head.chars().count() };

@@ -72,7 +72,7 @@ impl MatchCounts {
             counted.filter(|(_, it)| it.misses == it.records && it.misses >= MISSES_MIN);
         let warnings = unmatched.filter_map(|(step, counts)| {
             let (outcome, advice) = match step.action {
-                Action::Mask(_) | Action::Remove(_) => {
+                Action::Hide(_) => {
                     ("hidden nothing", "its field name, which is case-sensitive, and its pattern")
                 }
                 Action::Rename { .. } | Action::Key(_) => {

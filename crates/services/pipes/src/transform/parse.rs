@@ -7,11 +7,13 @@
 //!
 //! A record that does not match, in its pattern, its types or its time, is left unchanged.
 
+use std::ops::Range;
+
 use jiff::fmt::strtime;
 use keld_filter::JsonPath;
 use keld_schemas::NodeMut;
 use keld_schemas::decimal;
-use regex::Regex;
+use regex::{Captures, Regex};
 use serde_json::{Map, Value};
 
 use super::log4j_pattern::Log4jPattern;
@@ -30,6 +32,15 @@ const LAYOUTS: [&str; 8] =
     ["auto", "access", "columns", "json", "logfmt", "syslog", "regex", "log4j"];
 const OPTIONS: [&str; 3] = ["types", "time", "zone"];
 const TIME_GROUPS: [&str; 3] = ["ts", "time", "timestamp"];
+
+/// The fields of an event that are text, each with the names of the groups that set it.
+const TEXT_GROUPS: [(&str, [&str; 2]); 5] = [
+    ("logger", ["logger", "logger"]),
+    ("msg", ["msg", "message"]),
+    ("service", ["service", "service"]),
+    ("trace_id", ["trace_id", "traceId"]),
+    ("span_id", ["span_id", "spanId"]),
+];
 
 /// A parsed `parse` transform.
 #[derive(Clone, Debug)]
@@ -140,6 +151,71 @@ impl Parse {
         self.field.is_none()
     }
 
+    /// Whether the transform describes a whole line, and does not only search it for a field.
+    pub(super) fn is_line_layout(&self) -> bool {
+        let mut groups = TIME_GROUPS.iter().chain(&["msg", "message"]);
+        self.reads_line()
+            && (matches!(self.matcher, Matcher::Layout(_))
+                || groups.any(|name| self.matcher.has_group(name)))
+    }
+
+    /// Whether a match can set the attribute `name`, or any attribute for `None`.
+    pub(super) fn can_set_attribute(&self, name: Option<&str>) -> bool {
+        matches!(self.matcher, Matcher::Layout(_))
+            || name.is_none_or(|name| self.matcher.has_group(name))
+    }
+
+    /// Whether a group takes the event's field `name` out of another text than that field.
+    pub(super) fn can_set_own_field(&self, name: &str) -> bool {
+        let source = self.field.as_ref().and_then(JsonPath::last_field).unwrap_or("msg");
+        let mut groups = TEXT_GROUPS.iter().filter(|it| it.0 == name).flat_map(|it| it.1);
+        name != source && groups.any(|group| self.matcher.has_group(group))
+    }
+
+    /// The text that [`Self::apply`] reads, and its path, which is empty for the whole value.
+    pub(super) fn input(&self, item: &mut Item) -> Option<(String, JsonPath)> {
+        let path = match (item.json(), &self.field) {
+            (Ok(_), Some(path)) => path.clone(),
+            (Ok(value), None) if value.is_object() => JsonPath::parse(".msg").ok()?,
+            (Ok(_), None) => Vec::new().into(),
+            (Err(_), None) => return Some((item.text().into_owned(), Vec::new().into())),
+            (Err(_), Some(_)) => return None,
+        };
+        Some((path.get(item.node().value)?.as_str()?.to_owned(), path))
+    }
+
+    /// The name and value of each field in `text` but its time and level, with the bytes of a group.
+    pub(super) fn fields(
+        &self,
+        text: &str,
+        now_ms: i64,
+    ) -> Vec<(String, Value, Option<Range<usize>>)> {
+        let Matcher::Pattern(pattern) = &self.matcher else {
+            let zone = self.zone.clone().unwrap_or_default();
+            let read = self.read(text, &zone, now_ms.saturating_mul(1_000_000));
+            let mut event = read.map(|(event, _)| event).unwrap_or_default();
+            let attrs = std::mem::take(&mut event.attrs);
+            let texts = event.take_texts().map(|(name, text)| (name.to_owned(), text.into()));
+            return texts.chain(attrs).map(|(name, value)| (name, value, None)).collect();
+        };
+
+        let Some(groups) = self.captures(pattern, text) else { return Vec::new() };
+        let names = pattern.capture_names().flatten();
+        let names = names.filter(|name| *name != "level" && !TIME_GROUPS.contains(name));
+        let field = |name: &str| {
+            let group = groups.name(name).filter(|group| !group.is_empty())?;
+            let own = TEXT_GROUPS.iter().find(|it| it.1.contains(&name)).map_or(name, |it| it.0);
+            Some((own.to_owned(), Value::from(group.as_str()), Some(group.range())))
+        };
+        names.filter_map(field).collect()
+    }
+
+    /// A pattern for one line also matches an event that continues with a stack trace.
+    fn captures<'a>(&self, pattern: &Regex, text: &'a str) -> Option<Captures<'a>> {
+        let first_line = || text.split_once('\n').filter(|_| self.reads_line());
+        pattern.captures(text).or_else(|| pattern.captures(first_line()?.0))
+    }
+
     /// Adds the fields in the record's text to it. Returns whether the text matched.
     pub(super) fn apply(&self, item: &mut Item) -> bool {
         let now_ns = item.timestamp_ms.saturating_mul(1_000_000);
@@ -234,9 +310,7 @@ impl Parse {
         zone: &LogZone,
         now_ns: i64,
     ) -> Option<(Event, bool)> {
-        // A pattern for one line also matches an event that continues with a stack trace.
-        let first_line = || text.split_once('\n').filter(|_| self.reads_line());
-        let groups = pattern.captures(text).or_else(|| pattern.captures(first_line()?.0))?;
+        let groups = self.captures(pattern, text)?;
         let mut event = Event::default();
         let mut has_time = false;
         for name in pattern.capture_names().flatten() {

@@ -7,6 +7,7 @@ mod debezium;
 mod doc_examples;
 mod file_to_file;
 mod grpc;
+mod hidden_fields;
 mod iceberg_engines;
 mod iceberg_sink;
 mod input_gaps;

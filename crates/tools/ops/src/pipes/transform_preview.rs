@@ -33,6 +33,8 @@ pub enum TraceOutcome {
     Dropped,
     /// The record would go to the dead-letter topic.
     DeadLetter,
+    /// The pipe would stop before the record.
+    Stops,
     /// The pipe's transforms made the record too large for the preview to continue.
     TooLarge,
 }
@@ -93,6 +95,11 @@ pub(super) fn trace_within(
         Ok(true) => {}
         Ok(false) => return Trace { steps, destination, outcome: TraceOutcome::Dropped },
         Err(outcome) => return Trace { steps, destination, outcome },
+    }
+
+    if let Err(conflict) = pipe.check_key(&item, false) {
+        steps.push(TraceStep { step: String::new(), text: format!("stops the pipe: {conflict}") });
+        return Trace { steps, destination, outcome: TraceOutcome::Stops };
     }
 
     match &pipe.way {

@@ -20,10 +20,10 @@ pub fn transform_warnings(pipe: &Pipe, latest: &LookupTables, items: &[Item]) ->
     for mut item in items.iter().cloned() {
         // As in a running pipe, an older record gets the renamed fields of the latest schema.
         let Ok(_) = latest.run_steps(&mut item, &pipe.steps, |index, step, item| {
-            let before = item.json().ok().cloned();
+            let before = (item.json().ok().cloned(), item.key.clone());
             let is_kept = step.apply(item, latest) == Ok(true);
             passing.extend(is_kept.then_some(index));
-            if item.json().ok().map(|after| &*after) != before.as_ref() {
+            if (item.json().ok().cloned(), item.key.clone()) != before {
                 changing.insert(index);
             }
             Ok::<_, Infallible>(is_kept)

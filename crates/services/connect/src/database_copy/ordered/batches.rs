@@ -11,6 +11,7 @@ use super::records::OrderedRecords;
 use crate::lookup_table_loader::Lookups;
 use crate::ordered_sink::{OrderedBatch, WriteError, rejection};
 use crate::pipe_context::PipeContext;
+use crate::pipe_error::PipeError;
 use crate::schema_decoding::{Decoding, RecordDecoder};
 use crate::time_slice::TimeSlice;
 
@@ -94,6 +95,8 @@ impl<'a> OrderedBatches<'a> {
         let schema = decoded.map_err(|error| rejected(&item, &error.to_string()))?;
         let carried = self.lookups.carry(&mut item);
         let is_kept = carried.map_err(|(_, reason)| rejected(&item, &reason))?;
+        let conflict = job.pipe.check_key(&item, false).err().filter(|_| is_kept);
+        conflict.map_or(Ok(()), |it| Err(WriteError::of(&topic, PipeError::config(it))))?;
         self.decoder.after_steps(&mut item, schema.as_deref(), &job.pipe.steps);
 
         let counts = self.counts.entry(topic.to_string()).or_default();

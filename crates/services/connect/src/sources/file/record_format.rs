@@ -68,12 +68,19 @@ impl RecordFormat {
         part.saturating_sub(1) > self.parts_max
     }
 
+    fn hides_fields(&self) -> bool {
+        self.steps.iter().any(Transform::is_protective)
+    }
+
     /// Converts a row of the file at `path` to a pipe record.
     pub(super) fn row_item(&self, row: Row, path: &str, now_ns: i64) -> Item {
         let Row { item, error, line } = row;
         let error = error.map(|error| match error {
             RowError::Encoding(name) | RowError::HeaderEncoding(name) => {
                 format!("{error}: {}", encoding_advice(name))
+            }
+            RowError::Date(_) if self.hides_fields() => {
+                "a cell does not have the type of its column".to_owned()
             }
             _ => with_advice(&error),
         });
@@ -138,6 +145,9 @@ impl RecordFormat {
         }
 
         let mut item = event.into_item(now_ms);
+        if layout.syntax == LineSyntax::Logfmt && self.hides_fields() {
+            item.note_repeated_keys(&piece.text);
+        }
         // `parse` completes its times from the time of reading.
         if self.logs.extraction == Extraction::WholeLine {
             item.timestamp_ms = now_ms;
