@@ -472,7 +472,8 @@ class TypedValues(unittest.TestCase):
         name = f"counts{SEED}"
         send(name, [json.dumps({"id": 1}), json.dumps({"id": 2, "at": 1_767_225_600_000})])
         database.execute(f"CREATE TABLE {name} (id int, at timestamp)")
-        pipe(f"{name}_rows", [f"from={name}", *postgres("sink")])
+        # The command fails if it already sees the error.
+        keld("pipe", "create", f"{name}_rows", *(f"-c{it}" for it in [f"from={name}", *postgres("sink")]), check=False)
         table_pipe(f"{name}_lenient", "iceberg", [f"from={name}", "sink.column.at=timestamp", "sink.mismatch=other"])
         for sink in TABLE_SINKS:
             table_pipe(f"{name}_{sink}", sink, [f"from={name}", "sink.column.at=timestamp"])
@@ -522,8 +523,8 @@ class TypedValues(unittest.TestCase):
         self.check("PostgreSQL", lambda: table_rows(f"{name}_whole"), [row])
         self.check_warning(f"{name}_stopped", "would round")
         self.assertEqual(table_rows(f"{name}_stopped"), [])
-        self.check_warning(f"{name}_old", "a count without its unit")
-        self.check_warning(f"{name}_rounded", "values are rounded")
+        self.check("a count", lambda: table_rows(f"{name}_old"), [{"label": "1000"}])
+        self.check("sink.exact=false", lambda: table_rows(name), [{"day": datetime.date(1970, 1, 1)}])
 
     def test_each_value_of_a_union_keeps_its_own_unit(self):
         name = f"unions{SEED}"

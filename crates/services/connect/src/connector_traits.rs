@@ -116,10 +116,6 @@ pub(crate) trait Sink: Send {
     /// is retried.
     fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<WriteOutcome, PipeError>>;
 
-    /// Called before each write. While `is_suspended`, a deferred record must not time out, because
-    /// it may need a row of a table that is set aside.
-    fn suspend_deferral_timeout(&mut self, _is_suspended: bool) {}
-
     /// How the sink needs values that have a registered schema.
     fn decoding(&self) -> Decoding {
         Decoding::default()
@@ -148,6 +144,15 @@ pub(crate) trait Sink: Send {
         _table: &'a CapturedTable,
     ) -> BoxFuture<'a, Result<bool, PipeError>> {
         Box::pin(std::future::ready(Ok(true)))
+    }
+
+    /// Gives the copy of `topic` the new name of its source table. Returns false if a copy stays under
+    /// the old name.
+    fn follow_rename<'a>(
+        &'a mut self,
+        _topic: &'a TopicName,
+    ) -> BoxFuture<'a, Result<bool, PipeError>> {
+        Box::pin(std::future::ready(Ok(false)))
     }
 
     /// Compares the destination with what the sink has written. Called about once per second.
@@ -219,7 +224,7 @@ pub(crate) struct WriteOutcome {
 pub(crate) struct Review {
     /// The partitions whose records the destination has lost, each with the first lost offset.
     pub(crate) rewinds: Vec<(TopicPartition, Offset)>,
-    /// Why a copy differs from its source. The pipe's status is `failed` while it keeps writing.
+    /// Why a copy differs from its source. The pipe's status is then `failed`.
     pub(crate) difference: Option<String>,
     /// A warning for the pipe's status.
     pub(crate) warning: Option<String>,

@@ -15,6 +15,7 @@
 //! | `Failed` | the sink cannot write the table (`failed_tables`) | a retry succeeds, or a later snapshot replaces the rejected records |
 //! | `Failed` | records are missing, and no snapshot was requested (`input_monitor`) | the user runs `keld pipe resync`, or accepts the gap |
 //! | `Failed` | the sink finds that the table lacks rows or values | the user runs `keld pipe resync` |
+//! | `Failed` | its source table is dropped, or has a name that the copy did not get (`schema_follower`) | the user excludes the table, or deletes its topic |
 //!
 //! This module uses the sources and sinks, so the parts that they use are outside it:
 //! `ordered_sink`, `input_tables` and `topic_defects`.

@@ -6,7 +6,7 @@
 mod dead_letter_writes;
 mod retries;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -58,9 +58,6 @@ struct SinkRunner<'a> {
     /// The partitions that are paused because the sink postponed their next record, each with the
     /// time at which its pause ends.
     deferred: BTreeMap<TopicPartition, Monotonic>,
-    /// The partitions whose last write failed. A table stays in `failed` while its records are only
-    /// deferred, so two such tables would suspend each other's timeout forever.
-    set_aside: BTreeSet<TopicPartition>,
     positions: SinkPositions,
     /// Whether the status shows a warning from [`Sink::review`].
     has_sink_warning: bool,
@@ -96,7 +93,6 @@ pub(crate) async fn drain(
         dead_letters: None,
         decoder,
         deferred: BTreeMap::new(),
-        set_aside: BTreeSet::new(),
         positions: SinkPositions::default(),
         has_sink_warning: false,
         gaps: GapRecorder::new(job),
@@ -332,7 +328,6 @@ impl SinkRunner<'_> {
                     self.positions.revoke(&partitions);
                     partitions.iter().for_each(|partition| self.failed.remove(&partition.topic));
                     self.deferred.retain(|partition, _| !partitions.contains(partition));
-                    self.set_aside.retain(|partition| !partitions.contains(partition));
                     self.job.report.warn("");
                     continue;
                 }
@@ -476,8 +471,6 @@ impl SinkRunner<'_> {
             self.positions.record_commit(offsets);
         }
 
-        self.set_aside.remove(&batch.partition);
-        self.sink.suspend_deferral_timeout(!self.set_aside.is_empty());
         match self.sink.write(batch).await {
             Err(error) if !error.is_transient() && self.failed.isolation().is_some() => {
                 self.skip_or_set_aside(batch, start, error).await.map(|()| None)

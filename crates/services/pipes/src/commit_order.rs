@@ -92,7 +92,7 @@ impl RecordOrder {
         })
     }
 
-    fn numbered(item: &Item) -> Option<Self> {
+    pub(crate) fn numbered(item: &Item) -> Option<Self> {
         let header = std::str::from_utf8(item.header(ORDER.as_bytes())?).ok()?;
         let (unit, index) = header.split_once('.')?;
         Some(Self::Numbered { unit: unit.parse().ok()?, index: index.parse().ok()? })

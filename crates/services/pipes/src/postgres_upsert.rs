@@ -3,12 +3,17 @@
 //! A value is a JSON object whose fields are columns, or a Debezium envelope around one. A
 //! tombstone deletes the row. Consecutive changes of a key are folded into one, because a statement
 //! may affect a row only once. PostgreSQL converts the JSON values to the column types.
+//!
+//! A record replaces its row: a column that other records of the topic fill, and that it lacks, gets
+//! its default. The table's other columns are left alone.
 
 mod envelope;
 mod key_change;
+mod new_fields;
 pub mod new_table;
 mod stale_rows;
 mod target_column;
+mod truncation;
 
 use std::collections::BTreeMap;
 
@@ -19,10 +24,11 @@ use self::envelope::{Fields, Operation};
 pub use self::key_change::CREATE_MOVED_ROWS;
 use self::key_change::KeyChange;
 pub use self::stale_rows::{CREATE_STALE_ROWS, Referrer};
-pub use self::target_column::{Doubt, TargetColumn, ValueChecks, Writable};
+pub use self::target_column::{TargetColumn, ValueRules, Writable};
+pub use self::truncation::Truncation;
 use crate::change_event::{ChangeKind, SnapshotMark, is_unchanged};
 use crate::pipe_record::{Item, Payload};
-use crate::postgres::{Type, identifier, literal, quoted};
+use crate::postgres::{identifier, literal, quoted};
 
 /// The target table of a `postgres` sink.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -48,6 +54,10 @@ pub struct TargetTable {
     pub has_marks: bool,
     /// The ID of the newest repeated snapshot of the source table, or 0. It replaces earlier records.
     pub snapshot: i64,
+    /// The newest `TRUNCATE` that was applied across partitions. It removes earlier records.
+    pub truncation: Option<Truncation>,
+    /// Whether rows may have been left out, as by a filter, so that a delete need not find its row.
+    pub may_lack_rows: bool,
 }
 
 /// The reason why a batch cannot be converted to SQL.
@@ -65,9 +75,9 @@ pub enum UpsertError {
 struct NetChange {
     is_deleted: bool,
     row: Option<Fields>,
-    /// Whether the row lacks a column, because the source database did not send its unchanged TOAST
-    /// value.
-    is_partial: bool,
+    /// The columns that `row` lacks, because the source database did not send their unchanged TOAST
+    /// values.
+    unchanged: Vec<String>,
 }
 
 /// The combined change of each row in a batch, keyed by the JSON text of its primary key.
@@ -87,6 +97,20 @@ pub fn source_key(item: &Item) -> Option<Vec<String>> {
     Some(names)
 }
 
+impl NetChange {
+    /// Replaces the row, apart from the `unchanged` columns, which `row` lacks.
+    fn replace(&mut self, mut row: Fields, unchanged: Vec<&TargetColumn>) {
+        self.unchanged.clear();
+        for TargetColumn { name, .. } in unchanged {
+            match self.row.as_mut().and_then(|earlier| earlier.remove(name)) {
+                Some(value) => drop(row.insert(name.clone(), value)),
+                None => self.unchanged.push(name.clone()),
+            }
+        }
+        self.row = Some(row);
+    }
+}
+
 impl TargetTable {
     /// The SQL statements that apply `items` to the table.
     pub fn sql(&self, items: &[Item]) -> Result<Vec<String>, UpsertError> {
@@ -94,21 +118,30 @@ impl TargetTable {
         for (index, item) in items.iter().enumerate() {
             let invalid = |reason: String| UpsertError::Item(index, reason);
             let mark = SnapshotMark::of(&item.headers);
-            if mark.is_empty || mark.is_replaced_by(self.snapshot, item.timestamp_ms) {
+            if mark.is_empty
+                || mark.is_replaced_by(self.snapshot, item.timestamp_ms)
+                || self.truncation.as_ref().is_some_and(|it| it.removes(item))
+            {
                 continue;
             }
             let operation =
                 envelope::operation(item).map_err(|error| invalid(error.to_string()))?;
-            let must_exist = matches!(operation, Operation::Delete(..));
-            if let Some(statement) = self.delete_old_row(item, must_exist) {
+            let is_delete = matches!(operation, Operation::Delete(..));
+            if let Some(statement) = self.delete_old_row(item, is_delete)? {
                 self.flush(std::mem::take(&mut changes), &mut statements);
                 statements.push(statement);
-                if must_exist {
+                if is_delete {
                     continue;
                 }
             }
-            let (fields, types, is_delete) = match operation {
-                Operation::Upsert(row, types) => (row, types, false),
+            let (fields, types) = match operation {
+                Operation::Upsert(row, types) => {
+                    if let Some((name, _)) = self.new_fields_of(item, &row, &types).next() {
+                        let reason = format!("column {name} of table {} has changed", self.name);
+                        return Err(UpsertError::Table(reason));
+                    }
+                    (row, types)
+                }
                 Operation::Delete(..) if self.keys.is_empty() => {
                     // The tombstone that follows a delete event of such a table names no row.
                     if item.key.is_none() && item.value == Payload::Nothing {
@@ -117,7 +150,7 @@ impl TargetTable {
                     let reason = "has no primary key, so a row cannot be deleted";
                     return Err(invalid(format!("{} {reason}", self.name)));
                 }
-                Operation::Delete(before, types) => (before, types, true),
+                Operation::Delete(before, types) => (before, types),
                 Operation::Truncate if self.applies_truncate => {
                     changes.clear();
                     statements.push(self.delete_all());
@@ -127,13 +160,14 @@ impl TargetTable {
                     let reason = "the source table was truncated: that is applied only with \
                                   sink.truncate=true, or by default to a table that the pipe \
                                   created, or got with a comment, and fills from one topic \
-                                  (docs/pipes/sinks.md); it also needs whole transactions or \
-                                  a topic of one partition";
+                                  (docs/pipes/sinks.md)";
                     return Err(invalid(reason.to_owned()));
                 }
             };
-            let key =
-                self.key(item, item.key.as_deref(), &fields, &types, is_delete).map_err(invalid)?;
+            let key = match self.key(item, item.key.as_deref(), &fields, &types, is_delete) {
+                Err(UpsertError::Item(_, reason)) => return Err(invalid(reason)),
+                key => key?,
+            };
             let key_change = self.key_change(item, &key);
             if key_change.is_some() {
                 self.flush(std::mem::take(&mut changes), &mut statements);
@@ -156,45 +190,31 @@ impl TargetTable {
             let change = changes.entry(id).or_default();
             if is_delete {
                 *change = NetChange { is_deleted: true, ..NetChange::default() };
-            } else if !self.merge(item, change.row.get_or_insert(key), fields, &types)?.is_empty() {
-                change.is_partial = true;
+            } else {
+                let mut row = key;
+                let unchanged = self.merge(item, &mut row, fields, &types)?;
+                change.replace(row, unchanged);
             }
         }
         self.flush(changes, &mut statements);
         Ok(statements)
     }
 
-    /// Whether one of `items` is an update whose old row stays, because the table has no key and the
-    /// topic has several partitions.
-    pub fn keeps_updated_rows(&self, items: &[Item]) -> bool {
-        let is_update = |item: &Item| {
-            item.key.is_none()
-                && envelope::event(item).is_ok_and(|it| it.kind == ChangeKind::Update)
-        };
-        self.keys.is_empty() && !self.is_ordered && items.iter().any(is_update)
-    }
-
-    /// Whether the column `name`, whose own type is `of`, rounds a value of `items`.
-    pub fn rounds(&self, (name, of): (&str, Type), items: &[Item]) -> bool {
-        let Some(column) = self.column(name) else { return false };
-        items.iter().any(|item| {
-            let Ok(Operation::Upsert(row, types)) = envelope::operation(item) else { return false };
-            row.get(name)
-                .is_some_and(|value| of.rounds(&column.cell(value.clone(), types.field(name))))
-        })
-    }
-
     /// For an update or a delete in a table without a primary key, returns the statement that
     /// deletes one row equal to the old row, which `REPLICA IDENTITY FULL` supplies.
-    fn delete_old_row(&self, item: &Item, must_exist: bool) -> Option<String> {
-        // Records without a key are in order only in a topic of one partition.
-        if !self.keys.is_empty() || item.key.is_some() || !self.is_ordered {
-            return None;
+    fn delete_old_row(&self, item: &Item, is_delete: bool) -> Result<Option<String>, UpsertError> {
+        if !self.keys.is_empty() || item.key.is_some() {
+            return Ok(None);
         }
-        let (mut old, mut row) = (envelope::old_row(item)?, Fields::new());
+        let Some(mut old) = envelope::old_row(item) else { return Ok(None) };
         old.retain(|name, _| self.column(name).is_some());
-        self.merge(item, &mut row, old, item.types.field("before")).ok()?;
-        let names = Some(self.writable_names(&row)).filter(|names| !names.is_empty())?;
+        let mut row = Fields::new();
+        self.merge(item, &mut row, old, item.types.field("before"))?;
+        let names = self.writable_names(&row);
+        if names.is_empty() {
+            return Ok(None);
+        }
+
         // Some types, such as `json`, have no equality operator.
         let equal = |name: &String| {
             format!("t.{0}::text IS NOT DISTINCT FROM o.{0}::text", identifier(name))
@@ -205,15 +225,20 @@ impl TargetTable {
             "DELETE FROM {table} WHERE (tableoid, ctid) = \
              (SELECT t.tableoid, t.ctid FROM {table} AS t, {old} AS o WHERE {is_same} LIMIT 1)"
         );
-        if !must_exist {
-            return Some(delete);
-        }
+
+        // Another partition may have the old row. The sink defers a record that raises this error,
+        // as it does one whose parent is missing.
+        let error = match self.is_ordered {
+            false => "foreign_key_violation",
+            true if is_delete && !self.may_lack_rows => "no_data_found",
+            true => return Ok(Some(delete)),
+        };
         let block = format!(
-            "#variable_conflict use_column\nBEGIN {delete}; IF NOT FOUND THEN RAISE no_data_found \
-             USING MESSAGE = 'the table has no primary key, and no row equals the deleted one'; \
+            "#variable_conflict use_column\nBEGIN {delete}; IF NOT FOUND THEN RAISE {error} \
+             USING MESSAGE = 'the table has no primary key, and no row equals the old one'; \
              END IF; END"
         );
-        Some(format!("DO {}", literal(&block)))
+        Ok(Some(format!("DO {}", literal(&block))))
     }
 
     /// Copies `fields` into `row`. Returns the columns that have an unchanged TOAST value instead.
@@ -242,28 +267,35 @@ impl TargetTable {
                 continue;
             }
 
-            let node = Node { value: &value, types: types.field(&name) };
-            let count = envelope::nanosecond_count(item, &name, node);
-            if column.refuses_nanoseconds(Node { value: count.as_ref().unwrap_or(&value), ..node })
-            {
-                return Err(UpsertError::Table(format!(
-                    "column {name} of table {} is {}, which would drop the nanoseconds of a value: \
-                     make it a text column, or set sink.exact=false",
-                    self.name, column.sql_type
-                )));
-            }
-
-            let cell = column.cell(value, types.field(&name));
-            if column.refuses(&cell, types.field(&name)) {
-                return Err(UpsertError::Table(format!(
-                    "column {name} of table {} is {}, which would round a value of the source: \
-                     give it the type of the source column, or set sink.exact=false",
-                    self.name, column.sql_type
-                )));
-            }
+            let cell = self.cell(item, column, value, types.field(&name))?;
             row.insert(name, cell);
         }
         Ok(unchanged)
+    }
+
+    /// Converts a `value` of `item` for `column`. Fails if the column would store another value.
+    fn cell(
+        &self,
+        item: &Item,
+        column: &TargetColumn,
+        value: Value,
+        types: &TypeTree,
+    ) -> Result<Value, UpsertError> {
+        let TargetColumn { name, sql_type, .. } = column;
+        let node = Node { value: &value, types };
+        let count = envelope::nanosecond_count(item, name, node);
+        let checked =
+            column.check_nanoseconds(Node { value: count.as_ref().unwrap_or(&value), types });
+
+        checked.and_then(|()| column.cell(value, types)).map_err(|inexact| {
+            let is_event = envelope::event(item).is_ok_and(|it| it.kind != ChangeKind::Plain);
+            let reason =
+                inexact.explain(&format!("{}.{name}", if is_event { ".after" } else { "" }));
+            UpsertError::Table(format!(
+                "column {name} of table {} is {sql_type}, {reason}",
+                self.name
+            ))
+        })
     }
 
     /// The sorted names of the fields of `row` that a statement may set.
@@ -283,7 +315,7 @@ impl TargetTable {
     }
 
     /// Returns the primary key values for a change, taken from `row` or from the Kafka record
-    /// `key`. For a delete, the record key takes precedence.
+    /// `key`. For a delete, the record key takes precedence. An error has the index 0.
     fn key(
         &self,
         item: &Item,
@@ -291,7 +323,7 @@ impl TargetTable {
         row: &Fields,
         types: &TypeTree,
         is_delete: bool,
-    ) -> Result<Fields, String> {
+    ) -> Result<Fields, UpsertError> {
         let key = key.and_then(envelope::key);
         let column = |name: &String| {
             let alone = key.as_ref().filter(|key| self.keys.len() == 1 && !key.is_object());
@@ -303,13 +335,14 @@ impl TargetTable {
             let of_row = row.get(name).map(|it| (it, types.field(name)));
             let found = if is_delete { of_key.or(of_row) } else { of_row.or(of_key) };
             let (found, types) = found.filter(|(value, _)| !value.is_null()).ok_or_else(|| {
-                format!(
+                let reason = format!(
                     "the record has no field {name}, which is in the primary key of {}",
                     self.name
-                )
+                );
+                UpsertError::Item(0, reason)
             })?;
-            let cell = self.column(name).map(|column| column.cell(found.clone(), types));
-            Ok((name.clone(), cell.unwrap_or_else(|| found.clone())))
+            let cell = self.column(name).map(|it| self.cell(item, it, found.clone(), types));
+            Ok((name.clone(), cell.transpose()?.unwrap_or_else(|| found.clone())))
         };
         self.keys.iter().map(column).collect()
     }
@@ -322,8 +355,9 @@ impl TargetTable {
         for TargetColumn { name, of, sql_type, .. } in names.iter().filter_map(|it| self.column(it))
         {
             let name = identifier(name);
-            definitions.push(format!("{name} {}", if of.is_json() { "text" } else { sql_type }));
-            selected.push(if of.is_json() { format!("{name}::{sql_type}") } else { name });
+            let input = of.input_type();
+            definitions.push(format!("{name} {}", input.unwrap_or(sql_type.as_str())));
+            selected.push(if input.is_some() { format!("{name}::{sql_type}") } else { name });
         }
         if definitions.is_empty() {
             return format!("generate_series(1, {})", rows.len());
@@ -355,16 +389,16 @@ impl TargetTable {
             });
         }
         let unmark = self.unmark(changes.values().filter_map(|change| change.row.as_ref()));
-        // Group rows by their set of columns, so that absent columns are left unchanged.
-        let mut groups: BTreeMap<(Vec<String>, bool), Vec<Value>> = BTreeMap::new();
-        for NetChange { row, is_partial, .. } in changes.into_values() {
+        // Rows with the same sent columns and the same unchanged ones share a statement.
+        let mut groups: BTreeMap<(Vec<String>, Vec<String>), Vec<Value>> = BTreeMap::new();
+        for NetChange { row, unchanged, .. } in changes.into_values() {
             let Some(row) = row else { continue };
-            groups.entry((self.writable_names(&row), is_partial)).or_default().push(row.into());
+            groups.entry((self.writable_names(&row), unchanged)).or_default().push(row.into());
         }
         let (mut complete, mut partial) = (Vec::new(), Vec::new());
-        for ((columns, is_partial), rows) in groups {
-            let output = if is_partial { &mut partial } else { &mut complete };
-            self.upsert(&columns, is_partial, &self.rows(&columns, rows), output);
+        for ((columns, unchanged), rows) in groups {
+            let output = if unchanged.is_empty() { &mut complete } else { &mut partial };
+            self.upsert(&columns, &unchanged, &self.rows(&columns, rows), output);
         }
         // Foreign keys are checked at the end of a statement, and a row's parent may be in another
         // group.
@@ -378,10 +412,11 @@ impl TargetTable {
         statements.extend(unmark);
     }
 
+    /// Appends the statements that upsert `rows`, which have `columns`, and keep the `unchanged` ones.
     fn upsert(
         &self,
         columns: &[String],
-        is_partial: bool,
+        unchanged: &[String],
         rows: &str,
         statements: &mut Vec<String>,
     ) {
@@ -398,10 +433,16 @@ impl TargetTable {
         }
         let updatable =
             |name: &&String| !self.keys.contains(name) && self.writable(name) == Writable::Always;
-        let sets = assignments(
+        let is_partial = !unchanged.is_empty();
+        let sent = assignments(
             columns.iter().filter(updatable),
             if is_partial { "r" } else { "excluded" },
         );
+        let filled = self.columns.iter().filter(|it| it.is_filled).map(|it| &it.name);
+        let lacking = filled.filter(|name| !columns.contains(name) && !unchanged.contains(name));
+        let resets = lacking.filter(updatable).map(|it| format!("{} = DEFAULT", identifier(it)));
+        let sets = Some(sent).filter(|it| !it.is_empty()).into_iter().chain(resets);
+        let sets = sets.collect::<Vec<_>>().join(", ");
         let (keys, is_same) = (list(&self.keys), self.same_key("r"));
         // `ON CONFLICT` checks `NOT NULL` before it looks for the row, so it fails on a partial row.
         if is_partial && !sets.is_empty() {

@@ -76,6 +76,7 @@ pub fn extended_tier() -> Result<()> {
     helm()?;
     mysql()?;
     mariadb()?;
+    pgbouncer()?;
     conda("postgresql-17")?;
 
     default_tier()?;
@@ -112,8 +113,8 @@ pub fn system_packages_notice() -> String {
     };
     format!(
         "The extended tests install on this system: {system}\n\
-         They install in {}: Kerberos, MariaDB and promtool from Debian, SeaweedFS, MySQL and \
-         Helm from conda-forge, and the Maven, PyPI, npm and Go packages that tests/ pins",
+         They install in {}: Kerberos, MariaDB, PgBouncer and promtool from Debian, SeaweedFS, \
+         MySQL and Helm from conda-forge, and the Maven, PyPI, npm and Go packages that tests/ pins",
         dependencies().display()
     )
 }
@@ -537,6 +538,11 @@ pub fn kerberos() -> Result<PathBuf> {
 /// The root of Debian's MariaDB server and client, extracted like [`kerberos`].
 pub fn mariadb() -> Result<PathBuf> {
     extracted_debian("mariadb", &["mariadb-server-core", "mariadb-client-core"])
+}
+
+/// The root of Debian's PgBouncer, extracted like [`kerberos`].
+pub fn pgbouncer() -> Result<PathBuf> {
+    extracted_debian("pgbouncer", &["pgbouncer"])
 }
 
 /// The root of Debian's packages of Zabbix and Roundcube, which have their databases' SQL.

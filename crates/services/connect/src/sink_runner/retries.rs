@@ -43,7 +43,6 @@ impl SinkRunner<'_> {
         }
 
         let retry_at = self.failed.add(topic, error, Duration::ZERO)?;
-        self.set_aside.insert(batch.partition.clone());
         Ok(self.pause_at(&batch.partition, start, retry_at)?)
     }
 

@@ -3,24 +3,23 @@
 //! Offsets are stored in the table `keld_offsets`, in the same transaction as the rows, so
 //! redelivered records are skipped, and a database that was restored gets its lost records again.
 //!
-//! A record that violates a foreign key is deferred, because the row that it needs may be in another
-//! partition. So is the insert event of a key change that needs the old row's TOAST values. After
-//! `sink.foreign.key.wait.ms` such a record goes to the dead-letter topic. With
-//! `sink.transactions=true`, `database_copy::ordered` writes in commit order instead, and nothing
-//! waits.
+//! `partition_order` writes each partition on its own, so a record may have to wait for those of
+//! others. With `sink.transactions=true`, `database_copy::ordered` writes in commit order instead.
 
 mod bisection;
 mod bookkeeping;
 mod change_logs;
 mod copy_state;
-mod defects;
 mod ordered;
 mod own_tables;
+mod partition_order;
 mod privileges;
 mod rebuild;
+mod renames;
 mod review;
 mod settings;
 mod source_schema;
+mod table_entries;
 mod table_names;
 mod tables;
 mod target;
@@ -34,18 +33,19 @@ use futures_util::future::BoxFuture;
 use keld_env::{Env, Monotonic};
 use keld_pipes::change_event::SnapshotMark;
 use keld_pipes::postgres::literal;
-use keld_pipes::postgres_upsert::{TargetTable, new_table};
+use keld_pipes::postgres_upsert::{TargetTable, ValueRules, new_table};
 use keld_pipes::{Item, PipeDirection, TableStatuses};
 use keld_types::{GroupId, Offset, TopicName, TopicPartition};
 use serde_json::{Value, json};
 
-use self::bisection::{Deferral, Insertion, UNIQUE_VIOLATION, insert};
+use self::bisection::Insertion;
 use self::copy_state::LockedCopy;
 pub(crate) use self::ordered::open_ordered;
 use self::own_tables::TableRules;
 use self::settings::KIND;
-pub(crate) use self::table_names::stored_name;
-pub(crate) use self::tables::{check, find_table};
+pub(crate) use self::table_entries::find_table;
+pub(crate) use self::table_names::is_one_table;
+pub(crate) use self::tables::check;
 use self::target::CachedTarget;
 use crate::connector_traits::{
     Batch, Review, Sink, SinkContext, SinkFuture, SinkKind, WriteOutcome,
@@ -72,6 +72,9 @@ struct PostgresSink {
     config: PgConfig,
     table: String,
     from: Vec<String>,
+    has_steps: bool,
+    /// The tables of the topics, for messages.
+    names: BTreeMap<TopicName, String>,
     connection: Option<PgConnection>,
     /// The ID and partition count of each input topic. A changed ID reveals a recreated topic.
     topics: BTreeMap<TopicName, (String, usize)>,
@@ -86,7 +89,7 @@ struct PostgresSink {
     /// Whether the rows of each topic had a key at its last write. Unlike the stored state of a
     /// copy, this outlives a failed transaction.
     source_keys: BTreeMap<TopicName, bool>,
-    /// Why the session could not turn foreign keys and triggers off for whole transactions.
+    /// Why the user may not turn foreign keys and triggers off for whole transactions.
     replica_role_error: Option<PipeError>,
     /// Whether the table `keld_moved_rows` is known to exist.
     has_moved_rows: bool,
@@ -94,13 +97,10 @@ struct PostgresSink {
     has_stale_rows: bool,
     /// The setting `sink.transactions`.
     is_transactional: bool,
-    value_rules: tables::ValueRules,
+    value_rules: ValueRules,
     replaces_unsupported: bool,
     foreign_key_wait: Duration,
-    /// Whether `foreign_key_wait` does not expire, because a table is set aside.
-    is_wait_suspended: bool,
-    /// For each partition with a record postponed by a foreign key violation: the record's offset,
-    /// and when it was first postponed.
+    /// For each partition with a deferred record: its offset, and when it was first deferred.
     waiting: BTreeMap<TopicPartition, (i64, Monotonic)>,
     targets: BTreeMap<TopicName, CachedTarget>,
     /// For each assigned partition, the offset that the database is known to have stored.
@@ -113,11 +113,7 @@ struct PostgresSink {
     review_at: Monotonic,
     /// Why a copy differed from its source at the last review.
     difference: Option<String>,
-    /// The tables that lacked a rejected change at the last review.
-    incomplete_tables: Vec<String>,
-    /// The warnings for the tables' other defects at the last review.
-    defects: Vec<String>,
-    /// The tables that differed or had a defect at the last review.
+    /// The tables that differed at the last review.
     differing: TableStatuses,
 }
 
@@ -143,6 +139,8 @@ impl PostgresSink {
                 PipeDirection::Out { from, .. } => from.clone(),
                 PipeDirection::In { .. } => Vec::new(),
             },
+            has_steps: !ctx.pipe.steps.is_empty(),
+            names: BTreeMap::new(),
             connection: None,
             topics: BTreeMap::new(),
             origins: Arc::clone(&ctx.origins),
@@ -155,12 +153,12 @@ impl PostgresSink {
             has_moved_rows: false,
             has_stale_rows: false,
             is_transactional: ctx.options.is("transactions"),
-            value_rules: tables::ValueRules {
+            value_rules: ValueRules {
                 is_exact: ctx.options.is("exact"),
                 uses_logical_types: ctx.pipe.uses_logical_types,
+                replaces_nul: ctx.options.text("unsupported") == "replace",
             },
             foreign_key_wait: Duration::from_millis(ctx.options.number("foreign.key.wait.ms")),
-            is_wait_suspended: false,
             waiting: BTreeMap::new(),
             targets: BTreeMap::new(),
             written: BTreeMap::new(),
@@ -168,8 +166,6 @@ impl PostgresSink {
             snapshot_ends: BTreeMap::new(),
             review_at: Monotonic::default(),
             difference: None,
-            incomplete_tables: Vec::new(),
-            defects: Vec::new(),
             differing: TableStatuses::default(),
             sources: Arc::clone(&ctx.tables),
             replaces_unsupported: ctx.options.text("unsupported") == "replace",
@@ -191,7 +187,8 @@ impl PostgresSink {
     }
 
     fn table_of(&self, topic: &TopicName) -> String {
-        table_names::table_name(&self.table, topic.as_str())
+        let usual = || table_names::table_name(&self.table, topic.as_str());
+        self.names.get(topic).cloned().unwrap_or_else(usual)
     }
 
     /// Keeps the connection after a success. Dropping it rolls its transaction back, and the next
@@ -212,47 +209,15 @@ impl PostgresSink {
 
     /// Whether another topic of the pipe is written to the same table.
     fn shares_table(&self, topic: &TopicName) -> bool {
-        // An existing table with the topic's name wins over the name of the source table.
-        let names = |topic: &str| {
-            let source = self.sources.known(topic);
-            [None, source.as_ref().map(|it| &it.captured)]
-                .map(|source| stored_name(&self.table, topic, source))
-        };
-        let own = names(topic.as_str());
-        let mut others = self.from.iter().filter(|other| *other != topic.as_str());
-        others.any(|other| names(other).iter().any(|name| own.contains(name)))
+        is_one_table(&self.table) && self.from.iter().any(|other| other != topic.as_str())
     }
 
     fn deletes_stale_rows(&self, topic: &TopicName) -> bool {
         self.covers(self.rules.snapshot_delete, topic) && !self.shares_table(topic)
     }
 
-    fn may_defer(&self, partition: &TopicPartition) -> bool {
-        let now = self.env.clock.monotonic();
-        let since = self.waiting.get(partition).map_or(now, |(_, since)| *since);
-        now < since + self.foreign_key_wait
-            || (self.is_wait_suspended && !self.foreign_key_wait.is_zero())
-    }
-
-    /// Records that the partition's record at `offset` is postponed because it violates a foreign
-    /// key, or that none is if `offset` is `None`. The wait's start time is reset only by a batch
-    /// without such a violation, not by a timeout. A series of rows with missing parent rows
-    /// therefore waits only once.
-    fn track_wait(
-        &mut self,
-        partition: &TopicPartition,
-        offset: Option<i64>,
-        has_key_violation: bool,
-    ) {
-        let known = self.waiting.get(partition).map(|(offset, _)| *offset);
-        if let Some(offset) = offset.filter(|offset| known != Some(*offset)) {
-            self.waiting.insert(partition.clone(), (offset, self.env.clock.monotonic()));
-        } else if offset.is_none() && !has_key_violation {
-            self.waiting.remove(partition);
-        }
-    }
-
     /// Follows the snapshots in `items`, and completes `target` with the state of its `copy`.
+    /// Fails if the table must not be written.
     async fn prepare_copy(
         &mut self,
         connection: &mut PgConnection,
@@ -272,10 +237,8 @@ impl PostgresSink {
         target.has_marks = copy.state.has_marks;
         // A log also needs the changes before a snapshot, in this batch and in other partitions.
         target.snapshot = if copy.state.is_change_log(target) { 0 } else { copy.state.snapshot };
-        if let Some(cached) = self.targets.get(topic) {
-            let defects = cached.unfit.defects(target, copy.state.current(items));
-            copy.state.defects.extend(defects);
-        }
+        target.truncation.clone_from(&copy.state.truncation);
+        self.check_intact(connection, (&mut copy.state, target), topic).await?;
 
         let now = self.env.clock.monotonic();
         if target.has_marks {
@@ -360,35 +323,19 @@ impl PostgresSink {
         let mut deferred = None;
         let mut stored = next;
         if next < batch.next.get() {
-            if let Some(copy) = &mut copy {
-                self.prepare_copy(connection, (copy, &mut target), topic, items).await?;
-            }
-            let deferral = Deferral {
-                is_allowed: self.may_defer(&batch.partition),
-                deletes_stale_rows: self.deletes_stale_rows(topic),
-            };
-            let outcome = insert(connection, &target, items, deferral).await?;
-            // The source table may have been altered since.
-            if is_cached
-                && copy.is_some()
-                && !outcome.as_ref().is_ok_and(|it| it.refused.is_empty())
-            {
+            let table = (copy.as_mut(), &mut target);
+            let outcome = self.write_partition(connection, table, &batch.partition, items).await?;
+            if is_cached && outcome.is_err() {
                 return connection.rows("ROLLBACK").await.map(|_| None);
             }
-            let Insertion { refused: found, deferred: blocked, has_key_violation } = outcome?;
-            if let Some(copy) = &mut copy {
-                // The snapshot cannot continue until the rows that it replaces are gone.
-                let collides =
-                    blocked.as_ref().is_some_and(|(_, it)| it.sqlstate() == UNIQUE_VIOLATION);
-                copy.state.has_rejected |= !found.is_empty();
-                copy.state.is_blocked |= collides && deferral.deletes_stale_rows;
-                copy.state.is_complete |= copy.state.is_blocked;
-                copy.save(connection).await?;
+            let Insertion { refused: found, deferred: blocked } = outcome?;
+            // The source table of a log may have been altered since.
+            if is_cached && copy.is_some() && !found.is_empty() {
+                return connection.rows("ROLLBACK").await.map(|_| None);
             }
 
             let blocked_at =
                 blocked.as_ref().and_then(|(index, _)| Some(items.get(*index)?.offset));
-            self.track_wait(&batch.partition, blocked_at, has_key_violation);
             deferred = blocked.map(|(index, reason)| (new + index, reason.to_string()));
             let offsets = found.iter().filter_map(|(place, reason)| {
                 items.get(*place).map(|item| json!([item.offset, reason]))
@@ -433,17 +380,6 @@ impl Sink for PostgresSink {
         self.written.retain(|partition, _| !partitions.contains(partition));
     }
 
-    fn suspend_deferral_timeout(&mut self, is_suspended: bool) {
-        // The table that was set aside gets the whole wait to catch up.
-        if self.is_wait_suspended && !is_suspended {
-            let now = self.env.clock.monotonic();
-            for (_, since) in self.waiting.values_mut() {
-                *since = now;
-            }
-        }
-        self.is_wait_suspended = is_suspended;
-    }
-
     fn follows_snapshots(&self) -> bool {
         true
     }
@@ -466,6 +402,18 @@ impl Sink for PostgresSink {
         Box::pin(async move {
             let mut connection = self.connected().await?;
             let followed = self.adopt_schema(&mut connection, topic, table).await;
+            self.release(connection, followed.is_ok());
+            followed
+        })
+    }
+
+    fn follow_rename<'a>(
+        &'a mut self,
+        topic: &'a TopicName,
+    ) -> BoxFuture<'a, Result<bool, PipeError>> {
+        Box::pin(async move {
+            let mut connection = self.connected().await?;
+            let followed = self.adopt_name(&mut connection, topic).await;
             self.release(connection, followed.is_ok());
             followed
         })
@@ -508,9 +456,8 @@ impl Sink for PostgresSink {
                 let difference = self.difference.clone();
                 return Ok(Review {
                     difference,
-                    warning: self.warning(),
-                    rewinds: Vec::new(),
                     tables: self.differing.clone(),
+                    ..Review::default()
                 });
             }
 

@@ -2,14 +2,14 @@
 //! values that a column would round, and widens columns.
 
 use bigdecimal::BigDecimal;
-use keld_schemas::{Leaf, LogicalType, Node, Readable, decimal};
+use keld_schemas::{Leaf, LogicalType, Node, Readable};
 use keld_types::base64;
 use serde_json::Value;
 
 use super::date_conversion::DAY_US;
 use super::types::{
     ARRAYS, BIGINT, BYTES, DATE, DOUBLE, INTEGER, INTERVAL, NUMERIC, REAL, SMALLINT, TEXT, TIME,
-    TIMESTAMP, TIMESTAMP_WITH_ZONE, Type, UUID,
+    TIME_WITH_ZONE, TIMESTAMP, TIMESTAMP_WITH_ZONE, Type, UUID,
 };
 
 const CHAR: u32 = 1042;
@@ -17,6 +17,12 @@ const VARCHAR: u32 = 1043;
 
 /// The number of fractional digits of a time without a declared precision.
 const TIME_DIGITS_MAX: i32 = 6;
+
+/// The number of significant digits that identifies any double.
+const DOUBLE_DIGITS_MAX: usize = 17;
+
+/// The amount by which the modifier of a `varchar` exceeds its length.
+const LENGTH_HEADER: i32 = 4;
 
 impl Type {
     /// Whether this is a date, a time or a timestamp, with or without a time zone.
@@ -90,23 +96,62 @@ impl Type {
         matches!(self.id, TEXT | VARCHAR | CHAR)
     }
 
-    /// Like [`Self::rounds`], for the `cell` of a decimal or a time that may be of any type. That
-    /// includes the items of an array, and a timestamp that loses its date or its time.
-    pub(crate) fn loses_part_of(self, cell: &Value) -> bool {
-        if let Value::Array(items) = cell {
-            let element = ARRAYS.iter().find(|(_, array)| *array == self.id);
-            let element = element.map(|(id, _)| Self { id: *id, ..self });
-            return element.is_some_and(|of| items.iter().any(|item| of.loses_part_of(item)));
+    /// The type in which PostgreSQL must parse the values of this one, if that is another.
+    pub(crate) fn input_type(self) -> Option<&'static str> {
+        match self.without_array().id {
+            _ if self.is_json() => Some("text"),
+            // `timestamp` would ignore an offset. The connection's time zone is UTC.
+            TIMESTAMP if self.id == TIMESTAMP => Some("timestamptz"),
+            TIMESTAMP => Some("timestamptz[]"),
+            _ => None,
         }
+    }
 
-        let text = cell.as_str().or_else(|| cell.as_number().map(|it| it.as_str()));
-        let text = text.unwrap_or_default();
-        let time = text.split(' ').nth(1).filter(|it| it.contains(':'));
+    /// Whether PostgreSQL would accept `cell`, a result of [`Self::cell`], but store another value:
+    /// a rounded one, or one without its date, its time or its offset.
+    pub(crate) fn rounds(self, cell: &Value) -> bool {
+        let text = match cell {
+            Value::Array(items) => {
+                let element = self.without_array();
+                return items.iter().any(|item| element.rounds(item));
+            }
+            Value::String(text) => text.as_str(),
+            Value::Number(number) => number.as_str(),
+            _ => return false,
+        };
+
         match self.id {
-            DATE => time.is_some_and(|it| it.bytes().any(|digit| matches!(digit, b'1'..=b'9'))),
-            TIME if time.is_some() => true,
-            DOUBLE => decimal::exceeds_double(text),
-            _ => self.rounds(cell),
+            NUMERIC => {
+                self.precision_and_scale().is_some_and(|(_, scale)| exceeds_scale(text, scale))
+            }
+            REAL => text.parse::<f32>().is_ok_and(|it| is_other_number(text, it, it.into())),
+            DOUBLE => text.parse::<f64>().is_ok_and(|it| is_other_number(text, it, it)),
+            VARCHAR => usize::try_from(self.modifier - LENGTH_HEADER).is_ok_and(|length| {
+                text.len() > length
+                    && text.chars().count() > length
+                    && text.chars().skip(length).all(|letter| letter == ' ')
+            }),
+            DATE | TIME | TIME_WITH_ZONE | TIMESTAMP | TIMESTAMP_WITH_ZONE => {
+                split_time(text).is_some_and(|parts| self.cuts_time(parts))
+            }
+            _ => false,
+        }
+    }
+
+    /// Whether this time type loses one of the parts of a [`split_time`].
+    fn cuts_time(self, [date, time, zone]: [&str; 3]) -> bool {
+        let has_digits = |text: &str| text.bytes().any(|digit| matches!(digit, b'1'..=b'9'));
+        let fraction = time.split_once('.').map_or("", |(_, fraction)| fraction);
+        let kept = usize::try_from(self.time_digits()).unwrap_or_default();
+        let is_rounded = fraction.get(kept..).is_some_and(has_digits);
+
+        let zone = zone.trim_start_matches([' ', '+', '-', '0', ':']);
+        let is_utc = ["", "Z", "UTC", "AM", "PM"].iter().any(|it| it.eq_ignore_ascii_case(zone));
+        match self.id {
+            DATE => has_digits(time) && !date.ends_with(['+', '-']),
+            TIME => is_rounded || has_digits(date) || !is_utc,
+            TIME_WITH_ZONE => is_rounded || has_digits(date),
+            _ => is_rounded,
         }
     }
 
@@ -127,46 +172,16 @@ impl Type {
             && node.time().or_else(|| node.duration()).is_some_and(|it| it.nanos % 1000 != 0)
     }
 
-    /// Whether PostgreSQL would round `cell`, a result of [`Self::cell`], to store it in this type.
-    pub(crate) fn rounds(self, cell: &Value) -> bool {
-        let text = cell.as_str().or_else(|| cell.as_number().map(|it| it.as_str()));
-        let text = text.unwrap_or_default();
-        match self.id {
-            NUMERIC => self.precision_and_scale().is_some_and(|(_, scale)| {
-                let number = text.parse::<BigDecimal>();
-                number.is_ok_and(|it| it.normalized().fractional_digit_count() > scale)
-            }),
-            REAL => {
-                let stored = text.parse::<f32>().ok().filter(|it| it.is_finite());
-                stored.is_some_and(|it| it.to_string().parse::<f64>().ok() != text.parse().ok())
-            }
-            TIME | TIMESTAMP | TIMESTAMP_WITH_ZONE => {
-                let fraction = text.split_once('.').map_or("", |(_, fraction)| fraction);
-                let kept = usize::try_from(self.time_digits()).unwrap_or_default();
-                fraction.bytes().take_while(u8::is_ascii_digit).skip(kept).any(|it| it != b'0')
-            }
-            _ => false,
-        }
-    }
-
-    /// Whether a column of this type may round values of the type `source`.
-    pub fn may_round(self, source: Self) -> bool {
-        matches!(self.id, NUMERIC | REAL | TIME | TIMESTAMP | TIMESTAMP_WITH_ZONE)
-            && self != source
-            && !self.is_wider_than(source)
-    }
-
-    /// Whether a column of this type would misread or reject the values that change events have for
-    /// the type `source`, for another reason than its size.
-    pub fn misreads(self, source: Self) -> bool {
-        match (source.id, self.id) {
+    /// Whether a column of this type would take `value`, as change events have it for the type
+    /// `source`, for something else. Events have times as numbers, and bytes in Base64.
+    pub(crate) fn misreads(self, source: Self, value: &Value) -> bool {
+        let is_time = |of: Self| of.is_time() || of.is_interval();
+        match value {
             _ if self.id == source.id || !self.is_built_in() => false,
-            _ if self.is_wider_than(source) || source.is_wider_than(self) => false,
-            // Events have these as numbers or in Base64.
-            (DATE | TIME | TIMESTAMP | BYTES, TEXT | VARCHAR | CHAR) => true,
-            (_, TEXT | VARCHAR | CHAR) => false,
-            (SMALLINT | INTEGER | BIGINT | REAL | DOUBLE, NUMERIC | DOUBLE) => false,
-            _ => !(self.is_json() && source.is_json()),
+            Value::Number(_) if source.is_interval() => false,
+            Value::Number(_) => is_time(self) != is_time(source),
+            Value::String(_) => self.id == BYTES || source.id == BYTES,
+            _ => false,
         }
     }
 
@@ -194,6 +209,38 @@ impl Type {
     fn time_digits(self) -> i32 {
         if self.modifier < 0 { TIME_DIGITS_MAX } else { self.modifier }
     }
+}
+
+/// Whether the number `text` has more than `scale` significant fractional digits.
+fn exceeds_scale(text: &str, scale: i64) -> bool {
+    let written = text.split_once('.').map_or(0, |(_, fraction)| fraction.len());
+    let may_exceed = text.contains(['e', 'E']) || i64::try_from(written).is_ok_and(|it| it > scale);
+    may_exceed
+        && text
+            .parse::<BigDecimal>()
+            .is_ok_and(|it| it.normalized().fractional_digit_count() > scale)
+}
+
+/// Whether `text` is no spelling of the nearest float, which is `stored` and has the value `exact`.
+/// Programs print a float with the fewest digits that identify it, or with a fixed number of them.
+fn is_other_number(text: &str, stored: impl ToString, exact: f64) -> bool {
+    let shortest = stored.to_string();
+    if shortest == text || !exact.is_finite() {
+        return false;
+    }
+
+    let Ok(number) = text.parse::<BigDecimal>().map(|it| it.normalized()) else { return false };
+    let digits = usize::try_from(number.digits()).unwrap_or(usize::MAX);
+    let fixed = format!("{exact:.*e}", digits.clamp(1, DOUBLE_DIGITS_MAX) - 1);
+    [shortest, fixed].iter().all(|it| it.parse::<BigDecimal>().is_ok_and(|it| it != number))
+}
+
+/// Splits `text` into what precedes its time of day, that time, and what follows it.
+fn split_time(text: &str) -> Option<[&str; 3]> {
+    let (before, _) = text.split_once(':')?;
+    let (date, rest) = text.split_at(before.trim_end_matches(|it: char| it.is_ascii_digit()).len());
+    let zone = rest.trim_start_matches(|it: char| it.is_ascii_digit() || it == ':' || it == '.');
+    Some([date, &rest[..rest.len() - zone.len()], zone])
 }
 
 #[cfg(test)]
@@ -254,12 +301,16 @@ mod tests {
         for (id, whole, cut) in [
             (DATE, json!("2026-01-01 00:00:00.000"), noon.clone()),
             (DATE, json!("0044-03-15 BC"), json!("0044-03-15 12:30:00.000 BC")),
+            (DATE, json!("2026-01-01T00:00:00+02:00"), json!("2026-01-01T10:00Z")),
             (TIME, json!("12:30:00.000"), noon.clone()),
+            (TIME, json!("12:30+00:00"), json!("12:30+02:00")),
+            (DOUBLE, json!("0.10000000000000001"), json!(9_007_199_254_740_993_i64)),
+            (REAL, json!("0.10000000149011612"), json!(16_777_217)),
             (1182, json!(["2026-01-01", null]), json!(["2026-01-01", noon])),
             (DOUBLE, json!("19.990"), json!("12345678901234567890.12")),
         ] {
-            assert!(!Type::of(id).loses_part_of(&whole), "{whole}");
-            assert!(Type::of(id).loses_part_of(&cut), "{cut}");
+            assert!(!Type::of(id).rounds(&whole), "{whole}");
+            assert!(Type::of(id).rounds(&cut), "{cut}");
         }
     }
 
@@ -269,6 +320,8 @@ mod tests {
         for (of, exact, rounded) in [
             (NUMERIC_10_2, json!("1.2300"), json!("1.2345")),
             (NUMERIC_10_2, json!("NaN"), json!(0.001)),
+            (NUMERIC_10_2, json!("1.234e1"), json!("1e-3")),
+            (Type { id: VARCHAR, modifier: 6 }, json!("é "), json!("ab ")),
             (Type::of(REAL), json!(0.1), json!(0.123_456_789_012)),
             (millis, json!("2026-01-01 00:00:00.123000"), json!("2026-01-01 00:00:00.123400")),
         ] {

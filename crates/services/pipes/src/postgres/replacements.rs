@@ -22,35 +22,46 @@ pub fn column_name(name: &str) -> Option<String> {
         return SYSTEM_COLUMNS.contains(&name).then(|| format!("{name}_"));
     }
 
+    Some(with_hash(name, name))
+}
+
+/// The start of `name`, `_` and a hash of `unique`, in as many bytes as PostgreSQL keeps.
+pub fn with_hash(name: &str, unique: &str) -> String {
     let mut crc = flate2::Crc::new();
-    crc.update(name.as_bytes());
+    crc.update(unique.as_bytes());
     let suffix = format!("_{:08x}", crc.sum());
-    let start = (0..=NAME_BYTES_MAX - suffix.len()).rev().find_map(|end| name.get(..end))?;
-    Some(format!("{start}{suffix}"))
+    format!("{}{suffix}", &name[..name.floor_char_boundary(NAME_BYTES_MAX - suffix.len())])
 }
 
 /// Applies [`column_name`] to the fields of `row`.
 pub fn rename_fields(row: &mut Value) {
+    map_fields(row, |name| Some(column_name(&name).unwrap_or(name)));
+}
+
+fn map_fields(row: &mut Value, rename: impl Fn(String) -> Option<String>) {
     if let Value::Object(fields) = row {
-        let renamed = |(name, value): (String, Value)| (column_name(&name).unwrap_or(name), value);
-        *fields = std::mem::take(fields).into_iter().map(renamed).collect();
+        let renamed = |(name, value): (String, Value)| Some((rename(name)?, value));
+        *fields = std::mem::take(fields).into_iter().filter_map(renamed).collect();
     }
 }
 
-/// Applies [`column_name`] to the rows and keys of a change event.
-pub fn rename_columns(mut item: Item) -> Item {
+/// Gives the fields of a change event's rows and keys the names that `rename` returns. A field without
+/// one is removed from the rows, and stays in the keys.
+pub fn rename_columns(mut item: Item, rename: impl Fn(&str) -> Option<String>) -> Item {
     let parse = |bytes: &Bytes| serde_json::from_slice::<Value>(bytes).ok();
     let headers = item.headers.iter_mut().filter(|(name, _)| *name == NEW_KEY || *name == OLD_KEY);
     for bytes in headers.filter_map(|(_, value)| value.as_mut()).chain(item.key.as_mut()) {
         if let Some(mut key) = parse(bytes) {
-            rename_fields(&mut key);
+            map_fields(&mut key, |name| rename(&name).or(Some(name)));
             *bytes = key.to_string().into();
         }
     }
 
     if let Some(mut event) = item.bytes().as_ref().and_then(parse) {
         for part in ["before", "after"] {
-            event.get_mut(part).into_iter().for_each(rename_fields);
+            if let Some(row) = event.get_mut(part) {
+                map_fields(row, |name| rename(&name));
+            }
         }
         item.value = Payload::Json(event);
     }

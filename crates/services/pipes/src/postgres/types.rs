@@ -132,7 +132,7 @@ impl Type {
         self.without_array().id == BYTES
     }
 
-    fn without_array(self) -> Self {
+    pub(crate) fn without_array(self) -> Self {
         let item = ARRAYS.iter().find(|(_, array)| *array == self.id);
         Self { id: item.map_or(self.id, |(item, _)| *item), ..self }
     }

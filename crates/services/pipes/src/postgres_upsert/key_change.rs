@@ -127,7 +127,7 @@ impl TargetTable {
         let rows = format!(
             "(SELECT s.*{parked} FROM {sent} AS s, keld_moved_rows AS m WHERE m.change = {id})"
         );
-        self.upsert(&names, false, &rows, statements);
+        self.upsert(&names, &[], &rows, statements);
         statements.extend(unmark);
         statements.push(format!("DELETE FROM keld_moved_rows WHERE change = {id}"));
     }

@@ -5,7 +5,7 @@ use serde_json::json;
 
 use super::*;
 use crate::change_event::UNCHANGED;
-use crate::postgres::{Column, HAS_UNCHANGED, NEW_KEY, OLD_KEY};
+use crate::postgres::{Column, HAS_UNCHANGED, NEW_KEY, OLD_KEY, Type};
 
 fn item(key: Value, value: Value) -> Item {
     let key = (!key.is_null()).then(|| key.to_string().into());
@@ -15,13 +15,9 @@ fn item(key: Value, value: Value) -> Item {
 
 fn target() -> TargetTable {
     let column = |(name, id, sql_type): (&str, u32, &str)| TargetColumn {
-        name: name.to_owned(),
-        of: Type::of(id),
-        sql_type: sql_type.to_owned(),
-        writable: Writable::Always,
-        checked_type: None,
-        replaces_nul: false,
-        value_checks: None,
+        rules: ValueRules { is_exact: true, uses_logical_types: true, replaces_nul: false },
+        is_filled: true,
+        ..TargetColumn::new(name.to_owned(), Type::of(id), sql_type.to_owned(), Writable::Always)
     };
     TargetTable {
         name: "shop.orders".to_owned(),
@@ -35,6 +31,8 @@ fn target() -> TargetTable {
         referrers: Vec::new(),
         has_marks: false,
         snapshot: 0,
+        truncation: None,
+        may_lack_rows: false,
     }
 }
 
@@ -60,10 +58,12 @@ fn changes_to_the_same_key_are_merged() {
         [
             "DELETE FROM shop.orders AS t USING (SELECT id FROM json_to_recordset('[{id:2},{id:3}]') \
              AS j (id int)) AS gone WHERE t.id = gone.id",
-            "INSERT INTO shop.orders (day, id, note) OVERRIDING SYSTEM VALUE SELECT day, id, note \
-             FROM (SELECT day, id, note FROM json_to_recordset('[{id:1,note:it''s,day:1970-01-02}]') \
-             AS j (day date, id int, note text)) AS r \
-             ON CONFLICT (id) DO UPDATE SET day = excluded.day, note = excluded.note",
+            "INSERT INTO shop.orders (id, note) OVERRIDING SYSTEM VALUE SELECT id, note \
+             FROM (SELECT id, note FROM json_to_recordset('[{id:1,note:it''s}]') \
+             AS j (id int, note text)) AS r \
+             ON CONFLICT (id) DO UPDATE SET note = excluded.note, day = DEFAULT",
+            "UPDATE shop.orders AS t SET day = DEFAULT \
+             FROM (SELECT id FROM json_to_recordset('[{id:3}]') AS j (id int)) AS r WHERE t.id = r.id",
             "INSERT INTO shop.orders (id) OVERRIDING SYSTEM VALUE SELECT id \
              FROM (SELECT id FROM json_to_recordset('[{id:3}]') AS j (id int)) \
              AS r WHERE NOT EXISTS (SELECT FROM shop.orders AS t WHERE t.id = r.id)",
@@ -142,13 +142,12 @@ fn a_new_table_holds_the_key_of_a_map_and_a_list_of_several_types() {
 }
 
 #[test]
-fn a_time_that_loses_nanoseconds_stops_the_table_or_is_noted() {
+fn a_time_that_loses_nanoseconds_stops_an_exact_table() {
     let write = |id: u32, is_exact: bool, item: &Item| {
-        let checks = ValueChecks { is_exact, uses_logical_types: true, ..ValueChecks::default() };
         let mut table = target();
         table.columns[2].of = Type::of(id);
-        table.columns[2].value_checks = Some(checks.clone());
-        (table.sql(std::slice::from_ref(item)).is_ok(), checks.doubt.get().copied())
+        table.columns[2].rules.is_exact = is_exact;
+        table.sql(std::slice::from_ref(item)).is_ok()
     };
     let records = |count: i64| {
         let nanos = TypeTree::Leaf(Leaf::Count(LogicalType::Timestamp(TimeUnit::Nanos)));
@@ -163,14 +162,81 @@ fn a_time_that_loses_nanoseconds_stops_the_table_or_is_noted() {
     };
 
     for whole in records(1_700_000_000_123_456_000) {
-        assert_eq!(write(1184, true, &whole), (true, None));
+        assert!(write(1184, true, &whole));
     }
     let cut = records(1_700_000_000_123_456_789);
     for record in &cut {
-        assert_eq!(write(1184, true, record), (false, None));
-        assert_eq!(write(1184, false, record), (true, Some(Doubt::Nanoseconds)));
+        assert!(!write(1184, true, record) && write(1184, false, record));
     }
-    assert_eq!(write(25, true, &cut[0]), (true, None));
+    assert!(write(25, true, &cut[0]));
+}
+
+#[test]
+fn a_column_of_counts_keeps_its_first_unit() {
+    let record = |unit: TimeUnit, count: i64| {
+        let time = TypeTree::Leaf(Leaf::Count(LogicalType::Timestamp(unit)));
+        let types = TypeTree::object([("day", time)], &TypeTree::Plain);
+        Item { types, ..item(json!(count), json!({ "day": count })) }
+    };
+    let mut table = target();
+    table.columns[2].of = Type::of(20);
+    let records = [record(TimeUnit::Millis, 5), record(TimeUnit::Micros, 7000)];
+    assert!(table.sql(&records).is_err(), "the unit must be stored first");
+    assert_eq!(table.new_fields(&records), [("day".to_owned(), Some(1_000_000))].into());
+
+    table.columns[2].unit_ns = Some(1_000_000);
+    let sql = table.sql(&records).expect("valid").concat();
+    assert!(sql.contains(r#""day":5}"#) && sql.contains(r#""day":7}"#), "{sql}");
+    assert!(matches!(table.sql(&[record(TimeUnit::Micros, 7001)]), Err(UpsertError::Table(_))));
+}
+
+#[test]
+fn a_key_has_the_checks_of_any_value() {
+    let cents = Type { id: 1700, modifier: 655_366 };
+    for (of, source, fits, stops, reason) in [
+        (cents, None, json!(19.99), json!(19.999), "would round"),
+        (Type::of(1114), None, json!(i64::MIN), json!(1_777_593_600_000_i64), "unlikely time"),
+        (Type::of(1184), None, json!("2026-01-02"), json!(1_777_593_600), "has no unit"),
+        (Type::of(1082), Some(1114), json!(86_400_000_000_i64), json!(1), "would round"),
+        (Type::of(25), Some(1082), json!("2026-01-02"), json!(1), "another type"),
+    ] {
+        let mut table = target();
+        table.columns[0].of = of;
+        table.columns[0].source = source.map(Type::of);
+        for value in [json!({ "note": "a" }), Value::Null] {
+            let write = |key: &Value| table.sql(&[item(json!({ "id": key }), value.clone())]);
+            assert!(write(&fits).is_ok(), "{fits}");
+            let error = write(&stops);
+            assert!(
+                matches!(&error, Err(UpsertError::Table(it)) if it.contains(reason)),
+                "{error:?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_truncation_removes_the_earlier_changes_of_every_partition() {
+    let event = |op: &str, partition: i32, timestamp_ms: i64, lsn: i64| Item {
+        partition,
+        timestamp_ms,
+        offset: lsn,
+        ..item(Value::Null, json!({ "op": op, "after": null, "source": { "lsn": lsn } }))
+    };
+    let truncate = [event("t", 0, 100_000, 50)];
+    let truncation = Truncation::last_in(&truncate, None).expect("found");
+    assert_eq!(Truncation::last_in(&truncate, Some(&truncation)), None);
+
+    for (change, is_removed) in [
+        (event("c", 0, 100_000, 49), true),
+        (event("c", 0, 100_000, 51), false),
+        (event("c", 1, 100_005, 49), true),
+        (event("c", 1, 99_995, 51), false),
+        // The database was restored.
+        (event("c", 1, 900_000, 10), false),
+    ] {
+        assert_eq!(truncation.removes(&change), is_removed, "{change:?}");
+    }
 }
 
 #[test]
@@ -231,8 +297,8 @@ fn rows_with_different_fields_are_upserted_in_one_statement() {
     let sql = statements(&[item(json!(1), json!({ "note": "a" })), item(json!(2), json!({}))]);
     let [only] = &sql[..] else { panic!("{sql:?}") };
     assert!(only.starts_with("WITH g0 AS (INSERT INTO shop.orders (id) "), "{only}");
-    assert!(only.contains("DO NOTHING), g1 AS (INSERT INTO shop.orders (id, note) "), "{only}");
-    assert!(only.ends_with("SET note = excluded.note) SELECT"), "{only}");
+    assert!(only.contains("note = DEFAULT, day = DEFAULT), g1 AS (INSERT INTO "), "{only}");
+    assert!(only.ends_with("SET note = excluded.note, day = DEFAULT) SELECT"), "{only}");
 }
 
 #[test]
@@ -246,4 +312,8 @@ fn without_a_primary_key_the_old_row_is_found_by_its_values() {
     let delete = sql(json!({ "op": "d", "before": { "id": 1 }, "after": null }));
     assert!(matches!(&delete[..], [only] if only.contains("no_data_found")), "{delete:?}");
     assert_eq!(sql(Value::Null), Vec::<String>::new());
+
+    let update = item(Value::Null, json!({ "op": "u", "before": { "id": 1 }, "after": {} }));
+    let waiting = TargetTable { is_ordered: false, ..table }.sql(&[update]).expect("valid");
+    assert!(waiting[0].contains("RAISE foreign_key_violation"), "{waiting:?}");
 }

@@ -24,6 +24,7 @@ mod postgres_authentication;
 mod postgres_cdc_crashes;
 mod postgres_copy_fixture;
 mod postgres_defaults;
+mod postgres_exact_copies;
 mod postgres_failover;
 mod postgres_fixture;
 mod postgres_generated_columns;

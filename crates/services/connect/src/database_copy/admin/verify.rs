@@ -26,7 +26,7 @@ use super::{CopyError, SourceTable, read_state, source_tables};
 use crate::connector_types::KINDS;
 use crate::postgres::{PgConfig, PgConnection};
 use crate::sinks::iceberg::table_reader::IcebergReader;
-use crate::sinks::postgres::{find_table, stored_name};
+use crate::sinks::postgres::{find_table, is_one_table};
 use crate::source_offsets;
 use crate::sources::mysql::MySqlError;
 use crate::sources::mysql::table_reader::{TableReader, stored_exclusions};
@@ -228,19 +228,14 @@ impl CopyPair {
                  source is new, repeat in a few seconds; otherwise check `from` and `keld pipe list`",
             ));
         }
-        let target = |topic: &String| {
-            let source = tables.iter().find(|it| it.topic == *topic).map(|it| &it.captured);
-            stored_name(options(&sink).text("table"), topic, source)
-        };
-        let targets: Vec<String> = from.iter().map(target).collect();
+        let is_shared =
+            !is_iceberg(&sink) && from.len() > 1 && is_one_table(options(&sink).text("table"));
         let mut pairs = Vec::new();
-        for (topic, target) in from.iter().zip(&targets) {
+        for topic in &from {
             let mut found: Vec<_> = tables.extract_if(.., |it| it.topic == *topic).collect();
             if only.is_some_and(|only| only != topic && !found.iter().any(|it| it.is_named(only))) {
                 continue;
             }
-            let is_shared = !is_iceberg(&sink)
-                && from.iter().zip(&targets).any(|other| other.0 != topic && other.1 == target);
             let source = match found.pop() {
                 None => Err(NoSingleSource::NotCaptured),
                 Some(_) if is_shared || !found.is_empty() => Err(NoSingleSource::SharedCopy),
@@ -314,7 +309,8 @@ impl CopyPair {
         let mut copy = connect(client, &self.sink).await?;
         let setting = options(&self.sink).text("table");
         let captured = self.source.as_ref().ok().map(|table| &table.captured);
-        let (name, exists) = find_table(&mut copy, (setting, &self.topic), captured).await?;
+        let (name, exists) =
+            find_table(&mut copy, (&self.sink.name, setting), &self.topic, captured).await?;
         if !exists {
             return Ok(Err(MissingPart::Table(name)));
         }

@@ -12,12 +12,15 @@ const UNTRANSLATABLE_CHARACTER: &str = "22P05";
 pub(super) const UNIQUE_VIOLATION: &str = "23505";
 
 /// Which records may wait for other records instead of being rejected.
-#[derive(Clone, Copy)]
-pub(super) struct Deferral {
-    /// Whether the partition has any of `sink.foreign.key.wait.ms` left.
-    pub(super) is_allowed: bool,
-    /// Whether the sink deletes the rows that a repeated snapshot lacks.
-    pub(super) deletes_stale_rows: bool,
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Deferral {
+    Never,
+    /// Those that lack a parent row.
+    Orphans,
+    /// Also those that collide in a unique column. A copy's rows were valid together in their source.
+    Conflicts,
+    /// Only those that may collide with a row that a repeated snapshot is about to delete.
+    StaleRows,
 }
 
 /// The records that [`insert`] has not written, each with its index.
@@ -25,8 +28,6 @@ pub(super) struct Insertion {
     pub(super) refused: Vec<(usize, String)>,
     /// The first record that must wait. No later record was written.
     pub(super) deferred: Option<(usize, PipeError)>,
-    /// Whether a record was refused because of a foreign key or a unique constraint.
-    pub(super) has_key_violation: bool,
 }
 
 impl Deferral {
@@ -38,14 +39,13 @@ impl Deferral {
         target: &TargetTable,
         reason: &PipeError,
     ) -> Result<bool, PipeError> {
-        match reason.sqlstate() {
-            FOREIGN_KEY_VIOLATION => Ok(self.is_allowed),
-            UNIQUE_VIOLATION if self.is_allowed && target.has_marks => {
-                let query = format!(
-                    "SELECT EXISTS (SELECT FROM keld_stale_rows WHERE owner = {} AND (is_due OR {}))",
-                    literal(&target.owner),
-                    self.deletes_stale_rows
-                );
+        match (self, reason.sqlstate()) {
+            (Self::Orphans | Self::Conflicts, FOREIGN_KEY_VIOLATION) => Ok(true),
+            (Self::Conflicts, UNIQUE_VIOLATION) => Ok(true),
+            (Self::StaleRows, UNIQUE_VIOLATION) => {
+                let owner = literal(&target.owner);
+                let query =
+                    format!("SELECT EXISTS (SELECT FROM keld_stale_rows WHERE owner = {owner})");
                 Ok(connection.value(&query).await? == "t")
             }
             _ => Ok(false),
@@ -75,7 +75,6 @@ pub(super) async fn insert(
     deferral: Deferral,
 ) -> Result<Result<Insertion, PipeError>, PipeError> {
     let mut refused: Vec<(usize, String)> = Vec::new();
-    let mut has_key_violation = false;
     // A stack of the ranges that remain to be written.
     let mut left = vec![(0, items)];
     while let Some((place, items)) = left.pop() {
@@ -116,10 +115,8 @@ pub(super) async fn insert(
             if deferral.applies(connection, target, &reason).await? {
                 refused.retain(|(index, _)| *index < place);
                 let deferred = Some((place, reason));
-                return Ok(Ok(Insertion { refused, deferred, has_key_violation }));
+                return Ok(Ok(Insertion { refused, deferred }));
             }
-            has_key_violation |=
-                matches!(reason.sqlstate(), FOREIGN_KEY_VIOLATION | UNIQUE_VIOLATION);
             refused.push((place, explain_rejection(target, item, &reason)));
             continue;
         }
@@ -127,5 +124,5 @@ pub(super) async fn insert(
         left.push((place + first.len(), second));
         left.push((place, first));
     }
-    Ok(Ok(Insertion { refused, deferred: None, has_key_violation }))
+    Ok(Ok(Insertion { refused, deferred: None }))
 }

@@ -10,7 +10,8 @@ use crate::pipe_error::PipeError;
 use crate::postgres::PgConnection;
 
 /// The SQL that creates the table in which the sink stores its offsets. The column `refused` lists
-/// the records of the last batch that the database rejected. The partition −1 is for `copy_state`.
+/// the records of the last batch that the database rejected. The partition −1 is for `copy_state`,
+/// −2 for `own_tables` and −3 for `table_entries`.
 const OFFSETS: &str = "CREATE TABLE IF NOT EXISTS keld_offsets (pipe text, topic text, part int, \
                        topic_id text, next bigint, refused text, PRIMARY KEY (pipe, topic, part))";
 

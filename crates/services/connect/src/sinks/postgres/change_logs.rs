@@ -6,7 +6,7 @@ use keld_pipes::postgres::literal;
 use keld_types::TopicName;
 
 use super::copy_state::CopyState;
-use super::{PostgresSink, tables};
+use super::{PostgresSink, find_table};
 use crate::pipe_error::PipeError;
 use crate::postgres::PgConnection;
 
@@ -17,7 +17,7 @@ impl PostgresSink {
         let mut connection = PgConnection::open(&self.env, &self.config, false).await?;
         let source = self.source(topic).await?;
         let (name, exists) =
-            tables::find_table(&mut connection, (&self.table, topic.as_str()), source.as_ref())
+            find_table(&mut connection, (&self.pipe, &self.table), topic.as_str(), source.as_ref())
                 .await?;
         if !exists {
             return Ok(!self.creates_tables);

@@ -11,10 +11,10 @@ use std::collections::BTreeSet;
 use keld_pipes::Item;
 use keld_pipes::change_event::SnapshotMark;
 use keld_pipes::postgres::{Column, literal, quoted};
-use keld_pipes::postgres_upsert::{Referrer, TargetTable, source_key};
+use keld_pipes::postgres_upsert::{Referrer, TargetTable, Truncation, source_key};
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
-use super::defects::Defect;
 use crate::pipe_error::PipeError;
 use crate::postgres::PgConnection;
 use crate::source_offsets::to_value;
@@ -40,7 +40,10 @@ pub(super) struct CopyState {
     pub(super) is_blocked: bool,
     /// Whether the copy has ever used `keld_stale_rows`.
     pub(super) has_marks: bool,
-    /// Whether a change has gone to the dead-letter topic since the newest snapshot began.
+    /// Whether the table has rows that this snapshot lacks, and that the sink may not delete.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) has_extra_rows: bool,
+    /// Whether release 0.5 has sent a change to the dead-letter topic since this snapshot began.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) has_rejected: bool,
     /// Whether the sink has created the table or a column again since then, without its values.
@@ -49,18 +52,34 @@ pub(super) struct CopyState {
     /// The columns that the table has had at any write since then.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     columns: BTreeSet<String>,
-    /// The other defects since then.
-    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
-    pub(super) defects: BTreeSet<Defect>,
+    /// The reasons for which release 0.5 has stored changes inexactly since then.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    defects: Vec<Value>,
+    /// The newest `TRUNCATE` in a topic of several partitions.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) truncation: Option<Truncation>,
     /// Whether the source is known to have had no key, so that the table's rows have none either.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     was_keyless: bool,
 }
 
 impl CopyState {
-    /// The state of the emptied table `oid` at the start of `snapshot`, whose records have `key`.
+    /// The state of the new or altered table `oid`, whose records after `snapshot` have `key`.
     pub(super) fn rebuilt(oid: u32, key: Vec<String>, snapshot: i64) -> Self {
         Self { table: oid, was_keyless: key.is_empty(), key, snapshot, ..Self::default() }
+    }
+
+    /// Why `table`, which receives `topic`, differs from its source until that is read again.
+    pub(super) fn damage(&self, table: &str, topic: &str) -> Option<String> {
+        let cause = match self {
+            Self { is_recreated: true, .. } => {
+                "or one of its columns was created again, and lacks its earlier values"
+            }
+            Self { has_rejected: true, .. } => "lacks changes that were rejected",
+            _ if !self.defects.is_empty() => "has stored changes inexactly",
+            _ => return None,
+        };
+        Some(format!("table {table} {cause}: run `keld pipe resync {topic}`"))
     }
 
     /// The end of `items` that the newest snapshot does not replace.
@@ -81,13 +100,18 @@ impl CopyState {
         if self.was_keyless { Some(false) } else { (!self.key.is_empty()).then_some(true) }
     }
 
-    /// Notes whether the source of `items` has a key. Fails if it has gained one that `target` lacks.
+    /// Notes whether the source of `items` has a key. Fails if it has gained or lost the key of `target`.
     fn follow_key(&mut self, target: &TargetTable, items: &[Item]) -> Result<(), PipeError> {
-        let Some(key) = first_key(self.current(items)) else { return Ok(()) };
+        let items = self.current(items);
+        let Some(key) = first_key(items) else { return Ok(()) };
         match (key.is_empty(), target.keys.is_empty()) {
             (true, true) => self.was_keyless = true,
-            (true, false) if !self.key.is_empty() => {
-                self.defects.insert(Defect::KeyDropped);
+            (true, false) if !self.key.is_empty() && items.iter().all(|it| it.key.is_none()) => {
+                return Err(PipeError::config(format!(
+                    "the source of table {} has lost its key: drop the primary key, or set \
+                     sink.auto.alter=true",
+                    target.name
+                )));
             }
             (false, true) if self.was_keyless => return Err(new_key(&target.name, &key)),
             (false, false) => self.was_keyless = false,
@@ -116,7 +140,9 @@ pub(super) struct LockedCopy {
 
 /// Whether `items` are change events, judged by the first that has a value.
 pub(super) fn are_changes(items: &[Item]) -> bool {
-    items.iter().any(|item| SnapshotMark::of(&item.headers).id > 0) || first_key(items).is_some()
+    items.iter().any(|item| SnapshotMark::of(&item.headers).id > 0)
+        || first_key(items).is_some()
+        || Truncation::last_in(items.get(..1).unwrap_or_default(), None).is_some()
 }
 
 /// The SQL expression for the schema and name of the table whose OID is the SQL expression `oid`.
@@ -234,6 +260,7 @@ impl LockedCopy {
         if is_new {
             (self.state.snapshot, self.state.is_complete) = (newest, false);
             self.state.is_blocked = false;
+            self.state.has_extra_rows = false;
             self.state.has_rejected = false;
             self.state.is_recreated = false;
             self.state.columns.clear();

@@ -112,7 +112,7 @@ impl PostgresSink {
             return Ok(false);
         }
         let query = format!(
-            "SELECT max(next) > 0 AND min(part) >= 0 FROM keld_offsets WHERE pipe = {}",
+            "SELECT max(next) > 0 AND NOT bool_or(part IN (-1, -2)) FROM keld_offsets WHERE pipe = {}",
             literal(&self.pipe)
         );
         Ok(connection.value(&query).await? == "t")
@@ -141,7 +141,7 @@ impl PostgresSink {
             let mark = format!(
                 "INSERT INTO keld_offsets SELECT {pipe}, '', {CREATE_ONLY_MARK}, '', 0, '[]' \
                  WHERE EXISTS ({rows} AND topic = {} AND next > 0) \
-                 AND NOT EXISTS ({rows} AND part < 0) ON CONFLICT DO NOTHING",
+                 AND NOT EXISTS ({rows} AND part IN (-1, -2)) ON CONFLICT DO NOTHING",
                 literal(topic.as_str())
             );
             connection.rows(&mark).await?;

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use keld_client::ClientError;
 use keld_pipes::postgres::literal;
+use keld_pipes::postgres_upsert::TargetTable;
 use keld_pipes::{TableState, TableStatuses};
 use keld_types::{Offset, PartitionIndex, TopicName, TopicPartition};
 
+use super::PostgresSink;
 use super::copy_state::{CopyState, LockedCopy, foreign_keys};
-use super::{PostgresSink, table_names};
 use crate::connector_traits::Review;
-use crate::dead_letters::rejected_changes;
 use crate::pipe_error::PipeError;
 use crate::postgres::PgConnection;
 use crate::sink_progress::TopicEnds;
@@ -36,57 +36,30 @@ impl PostgresSink {
         let rows = connection.texts::<5>(&query).await?;
 
         let mut differences = Vec::new();
-        self.incomplete_tables.clear();
-        self.defects.clear();
         self.differing = TableStatuses::default();
         self.review_at = self.env.clock.monotonic() + INTERVAL;
         for [topic, .., state] in &rows {
             let state: CopyState = serde_json::from_str(state).unwrap_or_default();
             let topic = TopicName::new(topic.as_str());
-            let is_assigned = self.written.keys().any(|partition| partition.topic == topic);
-            if state.has_rejected && is_assigned {
-                let table = self.table_of(&topic);
-                self.differing.raise(topic.as_str(), TableState::Failed, &rejected_changes(&table));
-                self.incomplete_tables.push(table);
+            if !self.written.keys().any(|partition| partition.topic == topic) {
+                continue;
             }
-            if is_assigned {
-                let table = self.table_of(&topic);
-                let recreated = state.is_recreated.then(|| {
-                    format!(
-                        "table {table} or one of its columns was created again, and lacks its \
-                         earlier values: run `keld pipe resync {topic}`"
-                    )
-                });
-                for warning in state.defects.iter().map(|it| it.warning(&table)).chain(recreated) {
-                    self.differing.raise(topic.as_str(), TableState::Failed, &warning);
-                    self.defects.push(warning);
-                }
+
+            let mut difference = state.damage(&self.table_of(&topic), topic.as_str());
+            if state.has_marks {
+                let ended = self.ended_snapshot(&topic, &state, &rows).await?;
+                let swept = self.sweep(connection, &topic, ended).await;
+                difference = difference.or(swept.map_err(|error| self.explain(&topic, error))?);
             }
-            if state.has_marks && is_assigned {
-                let ended = self.ended_snapshot(&topic, &state, &rows).await;
-                let ended = ended?;
-                let difference = self.sweep(connection, &topic, ended).await;
-                if let Some(reason) = difference.map_err(|error| self.explain(&topic, error))? {
-                    self.differing.raise(topic.as_str(), TableState::Failed, &reason);
-                    differences.push(reason);
-                }
-            }
-        }
-        for (topic, warning) in self.table_clashes() {
-            let is_assigned = self.written.keys().any(|it| it.topic.as_str() == topic);
-            if is_assigned && self.sources.known(&topic).is_some() {
-                self.differing.raise(&topic, TableState::Failed, &warning);
+            if let Some(reason) = difference {
+                self.differing.raise(topic.as_str(), TableState::Failed, &reason);
+                differences.push(reason);
             }
         }
         let difference = Some(differences.join("; ")).filter(|text| !text.is_empty());
 
         // This comes last, because an error would lose the rewinds.
-        let mut review = Review {
-            difference,
-            warning: self.warning(),
-            rewinds: Vec::new(),
-            tables: self.differing.clone(),
-        };
+        let mut review = Review { difference, tables: self.differing.clone(), ..Review::default() };
         for (partition, written) in &mut self.written {
             let id = self.topics.get(&partition.topic).map(|(id, _)| id);
             let index = partition.partition.to_string();
@@ -102,22 +75,42 @@ impl PostgresSink {
         Ok(review)
     }
 
-    /// Names the columns that are too narrow, and the tables that may differ from their source.
-    pub(super) fn warning(&self) -> Option<String> {
-        let tables = self.incomplete_tables.join(", ");
-        let rejected = (!tables.is_empty()).then(|| rejected_changes(&tables));
-        let warnings = self.defects.iter().cloned().chain(self.narrow_columns()).chain(rejected);
-        let shared = self.table_clashes().into_iter().next().map(|(_, warning)| warning);
-        warnings.chain(shared).chain(self.doubtful_value()).reduce(|one, other| one + "; " + &other)
+    /// The reason why `target` has failed if it has rows that the newest snapshot of `topic` lacks.
+    fn extra_rows(&self, target: &TargetTable, topic: &TopicName) -> String {
+        let can_enable = !self.deletes_stale_rows(topic) && !self.shares_table(topic);
+        let setting = if can_enable { "set sink.snapshot.delete=true, " } else { "" };
+        format!(
+            "table {} has rows that the newest snapshot of {topic} lacks, with their keys in \
+             keld_stale_rows: {setting}delete the rows, or keep them with DELETE FROM \
+             keld_stale_rows WHERE owner = {}",
+            target.name,
+            literal(&target.owner)
+        )
     }
 
-    /// The input topics that share a table by accident, each with its warning.
-    fn table_clashes(&self) -> Vec<(String, String)> {
-        let sources: Vec<_> = self.from.iter().map(|topic| self.sources.known(topic)).collect();
-        let sources = sources.iter().map(|source| source.as_ref().map(|it| &it.captured));
-        let inputs = self.from.iter().map(String::as_str).zip(sources);
-        let clashes = table_names::clashes(&self.table, inputs).into_iter();
-        clashes.map(|(topic, warning)| (topic.to_owned(), warning)).collect()
+    /// Fails if `target` is known to differ from its source, and only the user can repair it.
+    pub(super) async fn check_intact(
+        &mut self,
+        connection: &mut PgConnection,
+        (state, target): (&mut CopyState, &TargetTable),
+        topic: &TopicName,
+    ) -> Result<(), PipeError> {
+        // No snapshot can restore a log, or a table that Keld does not capture.
+        if let Some(damage) = state.damage(&target.name, topic.as_str())
+            && !state.is_change_log(target)
+            && self.sources.known(topic.as_str()).is_some()
+        {
+            return Err(PipeError::data(damage));
+        }
+
+        if state.has_extra_rows && !self.deletes_stale_rows(topic) && !target.keys.is_empty() {
+            let found = connection.texts::<3>(&target.stale_rows_query(0)).await?.pop();
+            if found.is_some_and(|[.., has_unconfirmed]| has_unconfirmed == "t") {
+                return Err(PipeError::data(self.extra_rows(target, topic)));
+            }
+        }
+        state.has_extra_rows = false;
+        Ok(())
     }
 
     /// Returns the ID of the topic's newest snapshot, if the rows of all partitions are written.
@@ -169,12 +162,12 @@ impl PostgresSink {
         }
 
         connection.rows("BEGIN").await?;
-        let copy = LockedCopy::lock(connection, (&self.pipe, topic.as_str()), oid, &[]).await?;
+        let mut copy = LockedCopy::lock(connection, (&self.pipe, topic.as_str()), oid, &[]).await?;
         let state = copy.as_ref().map(|copy| &copy.state);
         // The rows that the table has rejected are not missing from the snapshot.
         let is_complete =
             state.is_some_and(|it| it.is_blocked || ended == Some(it.snapshot) && !it.has_rejected);
-        target.referrers = copy.map(|copy| copy.referrers).unwrap_or_default();
+        target.referrers = copy.as_ref().map(|copy| copy.referrers.clone()).unwrap_or_default();
         let sweep = match is_complete && self.deletes_stale_rows(topic) {
             true => target.end_snapshot(&foreign_keys(connection, oid, "true").await?),
             false => target.sweep(),
@@ -187,6 +180,12 @@ impl PostgresSink {
         if !has_rows {
             connection.rows(&format!("DELETE FROM {marks}")).await?;
         }
+        // The rows of a table that other topics share are no difference that a stop would limit.
+        if let Some(copy) = copy.as_mut().filter(|_| !self.shares_table(topic)) {
+            copy.state.has_extra_rows =
+                is_complete && has_unconfirmed && !self.deletes_stale_rows(topic);
+            copy.save(connection).await?;
+        }
         connection.rows("COMMIT").await?;
 
         let now = self.env.clock.monotonic();
@@ -197,12 +196,7 @@ impl PostgresSink {
         let is_settled =
             self.snapshot_rows_at.get(topic).is_none_or(|at| now >= *at + SNAPSHOT_GRACE);
         Ok(if is_complete && has_unconfirmed && is_settled {
-            let can_enable = !self.deletes_stale_rows(topic) && !self.shares_table(topic);
-            let setting = if can_enable { "set sink.snapshot.delete=true, " } else { "" };
-            Some(format!(
-                "table {name} has rows that the newest snapshot of {topic} lacks, with their keys \
-                 in keld_stale_rows: {setting}delete the rows, or keep them with DELETE FROM {marks}"
-            ))
+            Some(self.extra_rows(&target, topic))
         } else {
             is_late.then(|| {
                 format!(

@@ -33,7 +33,7 @@ pub(super) const KIND: Kind = Kind {
             name: "table",
             default: Some(""),
             form: SettingType::Text,
-            about: "the target table; {topic} is replaced by the topic name; if empty, the last part of the topic name",
+            about: "the target table; {topic} is replaced by the topic name; if empty, the last part of the topic name, with more of it if two topics would get the same table",
         },
         Setting {
             name: "auto.create",
@@ -45,19 +45,19 @@ pub(super) const KIND: Kind = Kind {
             name: "auto.evolve",
             default: Some("created"),
             form: SettingType::Word(&["true", "false", "created", "auto"]),
-            about: "whether to add and widen columns as in the table of a postgres or mysql source; created is true for the tables that the pipe created; auto is true for all tables if sink.auto.create is, unless the copy has only offsets in keld_offsets",
+            about: "whether to add, widen and rename columns as in the table of a postgres or mysql source; created is true for the tables that the pipe created; auto is true for all tables if sink.auto.create is, unless the copy has only offsets in keld_offsets",
         },
         Setting {
             name: "auto.alter",
             default: Some("created"),
             form: TableScope::WORDS,
-            about: "whether a table whose source has a new key, or a column type that is not merely wider, is emptied, altered and refilled by the snapshot; needs sink.auto.create and sink.snapshot.delete; created is true for the tables that the pipe created",
+            about: "whether a table follows a new name or key of its source, a dropped column, or a column type that is not merely wider; needs sink.auto.create and sink.snapshot.delete; created is true for the tables that the pipe created",
         },
         Setting {
             name: "truncate",
             default: Some("created"),
             form: TableScope::WORDS,
-            about: "whether a TRUNCATE event deletes all rows of the table; needs a topic with one partition, or sink.transactions=true; created is true for the tables that the pipe created",
+            about: "whether a TRUNCATE event deletes all rows of the table; created is true for the tables that the pipe created",
         },
         Setting {
             name: "snapshot.delete",
@@ -69,7 +69,7 @@ pub(super) const KIND: Kind = Kind {
             name: "exact",
             default: Some("true"),
             form: SettingType::Word(&["true", "false"]),
-            about: "whether the pipe stops at a value of a postgres or mysql source, or a decimal or time of a schema, that its column would round, or only warns of the column",
+            about: "whether a value that its column would round stops the table, or is rounded",
         },
         Setting {
             name: "transactions",
@@ -88,7 +88,7 @@ pub(super) const KIND: Kind = Kind {
             name: "foreign.key.wait.ms",
             default: Some("300000"),
             form: SettingType::Number(0, 86_400_000),
-            about: "how long a record that violates a foreign key, or needs the old row of a key change, waits for other records, in milliseconds; with sink.transactions=true, no record waits",
+            about: "how long a record that needs another row waits for it before its table fails, in milliseconds; with 0, such a record goes to the dead-letter topic unless it is a change event; with sink.transactions=true, no record waits",
         },
     ],
 };

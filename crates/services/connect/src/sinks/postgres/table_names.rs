@@ -1,12 +1,15 @@
-//! Names the table of each topic, and finds the topics that get the same table.
+//! Chooses the name of each topic's table, so that no two topics get the same one by accident.
 
-use std::collections::BTreeMap;
-
-use keld_pipes::postgres::replacements::truncated;
+use keld_pipes::postgres::replacements::{truncated, with_hash};
 
 use crate::postgres::captured_tables::CapturedTable;
 
-/// Returns the table for the records of `topic`, given the setting `sink.table`.
+/// Whether the setting `sink.table` names one table for all topics.
+pub(crate) fn is_one_table(setting: &str) -> bool {
+    !setting.is_empty() && !setting.contains("{topic}")
+}
+
+/// Returns the usual table for the records of `topic`, given the setting `sink.table`.
 pub(super) fn table_name(setting: &str, topic: &str) -> String {
     match setting {
         "" => topic.rsplit('.').next().unwrap_or_default().to_owned(),
@@ -22,75 +25,66 @@ pub(super) fn source_name(source: &CapturedTable) -> Option<&str> {
     (name.contains(is_replaced) && !name.contains(['.', '"'])).then_some(name)
 }
 
-/// The name under which PostgreSQL stores a table that the sink creates for `topic`. Topics with the
-/// same result share a table.
-pub(crate) fn stored_name(setting: &str, topic: &str, source: Option<&CapturedTable>) -> String {
+/// `name` as PostgreSQL stores it.
+pub(super) fn stored(name: &str) -> String {
+    if name.contains('"') {
+        return name.to_owned();
+    }
+    name.split('.').map(truncated).collect::<Vec<_>>().join(".")
+}
+
+/// The stored name of the table that the sink would usually create for `topic`.
+pub(super) fn usual_name(setting: &str, topic: &str, source: Option<&CapturedTable>) -> String {
     match source.and_then(source_name).filter(|_| setting.is_empty()) {
-        Some(name) => truncated(name).to_owned(),
-        None => table_name(setting, topic).split('.').map(truncated).collect::<Vec<_>>().join("."),
+        Some(name) => stored(name),
+        None => stored(&table_name(setting, topic)),
     }
 }
 
-/// The warning for each topic that shares its table although `setting` does not ask for that, such as
-/// those of `eu.orders` and `us.orders`.
-pub(super) fn clashes<'a>(
-    setting: &str,
-    inputs: impl Iterator<Item = (&'a str, Option<&'a CapturedTable>)>,
-) -> BTreeMap<&'a str, String> {
-    let mut warnings = BTreeMap::new();
-    if !setting.is_empty() && !setting.contains("{topic}") {
-        return warnings;
-    }
+/// Whether `topic` gets its usual name although `rivals` have the same, because only it is from the
+/// default schema. The result does not depend on which topic has the first record.
+pub(super) fn outranks(topic: &str, rivals: &[&str]) -> bool {
+    let is_default = |topic: &str| topic.rsplit('.').nth(1).is_none_or(|it| it == "public");
+    rivals.is_empty() || is_default(topic) && !rivals.iter().any(|rival| is_default(rival))
+}
 
-    let mut first_topics = BTreeMap::new();
-    for (topic, source) in inputs {
-        let table = stored_name(setting, topic, source);
-        let first = *first_topics.entry(table.clone()).or_insert(topic);
-        if first != topic {
-            let warning = format!(
-                "topics {first} and {topic} both write to table {table}, so rows with the same key \
-                 overwrite each other: use one pipe for each, with its own sink.table"
-            );
-            warnings.entry(first).or_insert_with(|| warning.clone());
-            warnings.insert(topic, warning);
-        }
-    }
-    warnings
+/// The names for the table of `topic` if it cannot have the `usual` one, best first.
+pub(super) fn other_names(setting: &str, topic: &str, usual: &str) -> Vec<String> {
+    let schema = topic.rsplit('.').nth(1).filter(|_| setting.is_empty());
+    let qualified = schema.map(|it| format!("{it}_{usual}")).filter(|it| truncated(it) == it);
+
+    let (prefix, name) = usual.split_at(usual.rfind('.').map_or(0, |dot| dot + 1));
+    qualified.into_iter().chain([format!("{prefix}{}", with_hash(name, topic))]).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn clashing(setting: &str, topics: &[&str]) -> Vec<String> {
-        let found = clashes(setting, topics.iter().map(|topic| (*topic, None)));
-        found.into_keys().map(str::to_owned).collect()
+    #[test]
+    fn only_a_single_topic_of_the_default_schema_keeps_a_contested_name() {
+        assert!(outranks("s.eu.orders", &[]) && outranks("s.public.orders", &["s.eu.orders"]));
+        assert!(!outranks("s.eu.orders", &["s.us.orders"]));
+        assert!(!outranks("a.public.orders", &["b.public.orders"]));
+        assert_eq!(other_names("", "s.eu.orders", "orders")[0], "eu_orders");
     }
 
     #[test]
-    fn topics_that_share_a_default_table_get_a_warning() {
-        let topics = ["s.eu.orders", "s.eu.items", "s.us.orders"];
-        let found = clashes("", topics.into_iter().map(|topic| (topic, None)));
-        assert!(found["s.us.orders"].contains("s.eu.orders and s.us.orders both write to"));
-        assert_eq!(clashing("", &topics), ["s.eu.orders", "s.us.orders"]);
-        assert!(clashing("", &topics[..2]).is_empty());
-        assert!(clashing("orders", &topics).is_empty());
-    }
-
-    #[test]
-    fn names_clash_if_postgresql_truncates_their_difference() {
+    fn names_that_postgresql_truncates_get_a_hash() {
+        let setting = "copies.x{topic}";
         let topics = ["a", "b"].map(|end| "l".repeat(62) + end);
-        let topics = topics.each_ref().map(String::as_str);
-        assert!(clashing("", &topics).is_empty());
-        assert!(clashing("copies.{topic}", &topics).is_empty());
-        assert_eq!(clashing("copies.x{topic}", &topics), topics);
+        let [one, other] = topics.each_ref().map(|it| usual_name(setting, it, None));
+        assert_eq!(one, other);
+
+        let [first, second] = topics.each_ref().map(|it| other_names(setting, it, &one).concat());
+        assert!(first != second && first.starts_with("copies.xl") && stored(&first) == first);
     }
 
     #[test]
     fn tables_with_other_letters_are_compared_by_their_own_names() {
         let name = |end: &str| {
             let name = ("s".to_owned(), "я".repeat(31) + end);
-            stored_name("", "s.s._", Some(&CapturedTable::new(name, Vec::new(), 0, None)))
+            usual_name("", "s.s._", Some(&CapturedTable::new(name, Vec::new(), 0, None)))
         };
         assert_ne!(name("a"), name("b"));
         assert_eq!(name("ж"), name("ю"));

@@ -3,10 +3,10 @@
 use keld_env::Env;
 use keld_pipes::Options;
 use keld_pipes::postgres::{Column, Type, identifier, literal, quoted, replacements};
-use keld_pipes::postgres_upsert::{TargetColumn, ValueChecks, Writable, new_table};
+use keld_pipes::postgres_upsert::{TargetColumn, Writable, new_table};
 
 use super::bisection::UNIQUE_VIOLATION;
-use super::table_names::{self, source_name, table_name};
+use super::table_names::{source_name, table_name};
 use crate::pipe_error::PipeError;
 use crate::postgres::captured_tables::CapturedTable;
 use crate::postgres::{PgConfig, PgConnection};
@@ -24,13 +24,8 @@ pub(super) struct TableChecks {
     /// The SQL condition on `attrelid` for [`TableVersion::is_own`].
     pub(super) creator: Option<String>,
     pub(super) triggers: bool,
-}
-
-/// The settings that decide how values are stored.
-#[derive(Clone, Copy)]
-pub(super) struct ValueRules {
-    pub(super) is_exact: bool,
-    pub(super) uses_logical_types: bool,
+    /// The SQL expression for [`TableVersion::entry`].
+    pub(super) entry: Option<String>,
 }
 
 /// All that the sink checks about a table before each batch.
@@ -41,14 +36,16 @@ pub(super) struct TableVersion {
     structure: String,
     pub(super) is_own: bool,
     pub(super) has_triggers: bool,
+    /// The text of the topic's `TableEntry`.
+    pub(super) entry: String,
 }
 
 pub(super) async fn exists(connection: &mut PgConnection, table: &str) -> Result<bool, PipeError> {
     Ok(version(connection, table, &TableChecks::default()).await?.is_some())
 }
 
-/// Returns the name of the table for the records of `topic`, and whether it exists.
-pub(crate) async fn find_table(
+/// Returns the usual name of the table for the records of `topic`, and whether it exists.
+pub(super) async fn usual_table(
     connection: &mut PgConnection,
     (setting, topic): (&str, &str),
     source: Option<&CapturedTable>,
@@ -85,15 +82,7 @@ pub(super) async fn columns(
             (_, "") => Writable::Always,
             _ => Writable::Never,
         };
-        columns.push(TargetColumn {
-            name,
-            of,
-            sql_type: String::new(),
-            writable,
-            checked_type: None,
-            replaces_nul: false,
-            value_checks: None,
-        });
+        columns.push(TargetColumn::new(name, of, String::new(), writable));
     }
     let types: Vec<Type> = columns.iter().map(|column| column.of).collect();
     for (column, name) in columns.iter_mut().zip(connection.type_names(&types).await?) {
@@ -110,42 +99,24 @@ pub(super) async fn version(
 ) -> Result<Option<TableVersion>, PipeError> {
     let is_own = checks.creator.as_deref().unwrap_or("false");
     let has_triggers = if checks.triggers { HAS_TRIGGERS } else { "false" };
+    let entry = checks.entry.as_deref().unwrap_or("''");
     let query = format!(
         "SELECT attrelid, concat(string_agg(concat_ws(' ', attname, atttypid, atttypmod, \
              attidentity, attgenerated), ',' ORDER BY attnum), \
              (SELECT indkey FROM pg_index WHERE indrelid = attrelid AND indisprimary)), \
-         {is_own}, {has_triggers} \
+         {is_own}, {has_triggers}, {entry} \
          FROM pg_attribute WHERE attrelid = to_regclass({}) AND attnum > 0 AND NOT attisdropped \
          GROUP BY attrelid",
         literal(&quoted(table))
     );
     let row = connection.texts(&query).await?.pop();
-    Ok(row.map(|[oid, structure, is_own, has_triggers]| TableVersion {
+    Ok(row.map(|[oid, structure, is_own, has_triggers, entry]| TableVersion {
         oid: oid.parse().unwrap_or_default(),
         structure,
         is_own: is_own == "t",
         has_triggers: has_triggers == "t",
+        entry,
     }))
-}
-
-/// Compares `columns` with those of the `source` table. A time column gets the source's precision,
-/// which decides whether the records hold milliseconds or microseconds.
-pub(super) fn adopt_source_types(
-    columns: &mut [TargetColumn],
-    source: &[Column],
-    ValueRules { is_exact, uses_logical_types }: ValueRules,
-) {
-    for column in columns {
-        let Some(captured) = source.iter().find(|it| it.name == column.name) else {
-            column.value_checks =
-                Some(ValueChecks { is_exact, uses_logical_types, ..ValueChecks::default() });
-            continue;
-        };
-        column.checked_type = Some(column.of).filter(|of| is_exact && *of != captured.of);
-        if column.of.is_temporal() && captured.of.is_temporal() {
-            column.of = captured.of;
-        }
-    }
 }
 
 /// Returns the statement that adds the `wanted` columns of the `source` table to `table`, and widens
@@ -243,9 +214,7 @@ pub(crate) async fn check(
                   WHERE has_schema_privilege(current_schema(), 'CREATE') IS NOT TRUE";
     let mut grants: Vec<String> =
         connection.texts(schema).await?.into_iter().map(|[it]| it).collect();
-    let inputs = topics.iter().map(|topic| (topic.as_str(), None));
-    let clashes = table_names::clashes(options.text("table"), inputs);
-    let mut warnings = Vec::from_iter(clashes.into_values().next());
+    let mut warnings = Vec::new();
     let mut tables: Vec<String> =
         topics.iter().map(|topic| table_name(options.text("table"), topic)).collect();
     tables.dedup();

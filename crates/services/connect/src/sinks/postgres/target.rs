@@ -1,15 +1,19 @@
 //! Finds the table that receives a topic's records, and keeps its description current.
 
+use std::collections::BTreeSet;
+
 use keld_pipes::Item;
 use keld_pipes::change_event::SnapshotMark;
-use keld_pipes::postgres_upsert::{Doubt, TargetColumn, TargetTable, new_table};
+use keld_pipes::postgres::Column;
+use keld_pipes::postgres_upsert::{TargetColumn, TargetTable, new_table};
 use keld_types::TopicName;
 
-use super::defects::UnfitColumns;
+use super::table_entries::TableEntry;
 use super::tables::{TableChecks, TableVersion};
 use super::{PostgresSink, copy_state, tables};
 use crate::pipe_error::PipeError;
 use crate::postgres::PgConnection;
+use crate::postgres::captured_tables::CapturedTable;
 
 /// The description of a target table, with what shows that it is outdated.
 pub(super) struct CachedTarget {
@@ -17,49 +21,18 @@ pub(super) struct CachedTarget {
     version: TableVersion,
     /// The newest repeated snapshot at that time. One follows each change of the source's types.
     snapshot: i64,
-    /// The columns whose type is narrower than in the source table, as `TABLE.COLUMN`.
-    narrow: Vec<String>,
-    pub(super) unfit: UnfitColumns,
+}
+
+fn adopt_entry(columns: &mut [TargetColumn], entry: &TableEntry) {
+    for column in columns {
+        column.is_filled = entry.fields.contains(&column.name);
+        column.unit_ns = entry.units.get(&column.name).copied();
+    }
 }
 
 impl PostgresSink {
-    /// A warning for the pipe's status if a column cannot hold every value of its source.
-    pub(super) fn narrow_columns(&self) -> Option<String> {
-        let names = self.targets.values().flat_map(|cached| &cached.narrow);
-        let names: Vec<&str> = names.map(String::as_str).collect();
-        (!names.is_empty()).then(|| {
-            format!(
-                "values may be rounded or rejected, because the source has wider types: widen {}",
-                names.join(", ")
-            )
-        })
-    }
-
-    /// A warning for the pipe's status if a column may have stored a value wrongly.
-    pub(super) fn doubtful_value(&self) -> Option<String> {
-        self.targets.values().find_map(|CachedTarget { target, .. }| {
-            target.columns.iter().find_map(|column| {
-                let sql_type = &column.sql_type;
-                let reason = match column.value_checks.as_ref()?.doubt.get()? {
-                    Doubt::UnlikelyCount(count) => format!(
-                        "{count} has no unit, and is an unlikely time in a {sql_type}: give the \
-                         column the source's precision, or multiply or divide it with `compute`"
-                    ),
-                    Doubt::Rounded => format!("values are rounded to fit a {sql_type}: widen it"),
-                    Doubt::Nanoseconds => {
-                        "times lose their nanoseconds: make it a text column".to_owned()
-                    }
-                    Doubt::CountInText => "a time is stored as a count without its unit: give the \
-                                           column a time type, or set logical.types=true"
-                        .to_owned(),
-                };
-                Some(format!("column {}.{}: {reason}", target.name, column.name))
-            })
-        })
-    }
-
     /// Reads the version of `table`, which receives `topic`, and notes whether it is the pipe's own.
-    /// Fails if it has foreign keys or triggers that the session could not turn off.
+    /// Fails if it has foreign keys or triggers that the user may not turn off.
     pub(super) async fn inspect(
         &mut self,
         connection: &mut PgConnection,
@@ -69,6 +42,7 @@ impl PostgresSink {
         let checks = TableChecks {
             creator: self.creator_condition(topic),
             triggers: self.replica_role_error.is_some(),
+            entry: Some(self.entry_query(topic)),
         };
         let version = tables::version(connection, table, &checks).await?.unwrap_or_default();
         self.uncreated.remove(topic);
@@ -101,85 +75,125 @@ impl PostgresSink {
             cached.map(|it| (it.target.clone(), it.version.clone()))
             && self.inspect(connection, topic, &target.name).await? == version
         {
-            let oid = version.oid;
-            target.applies_truncate = self.covers(self.rules.truncate, topic) && target.is_ordered;
-            return Ok(Some((oid, target)));
+            target.applies_truncate = self.covers(self.rules.truncate, topic);
+            return Ok(Some((version.oid, target)));
         }
 
-        let Some(name) = self.find_or_create(connection, topic, items).await? else {
+        let Some(name) = Box::pin(self.find_or_create(connection, topic, items)).await? else {
             return Ok(None);
         };
         let oid = self.inspect(connection, topic, &name).await?.oid;
-        if self.covers(self.rules.alter, topic) && self.deletes_stale_rows(topic) {
-            Box::pin(self.rebuild(connection, topic, (&name, oid))).await?;
-        }
-        let columns = tables::columns(connection, &name).await?;
-        let has_times = columns.iter().any(|column| column.of.is_temporal());
-        let mut source = match has_times || items.is_empty() || copy_state::are_changes(items) {
-            true => self.source(topic).await?.map(|it| it.columns).unwrap_or_default(),
-            false => Vec::new(),
+        let has_times =
+            tables::columns(connection, &name).await?.iter().any(|it| it.of.is_temporal());
+        let source = match has_times || items.is_empty() || copy_state::are_changes(items) {
+            true => self.source(topic).await?,
+            false => None,
         };
-        source.retain(|column| !items.iter().any(|item| item.has_replaced(&column.name)));
-        if self.evolves(connection, topic, items).await?
-            && let Some(alter) = tables::alter_statement(
-                connection,
-                &name,
-                &columns,
-                &source,
-                new_table::columns_for(items, &source),
-            )
-            .await?
-        {
-            let mark = copy_state::mark_lost_columns((&self.pipe, topic.as_str()), &name, &source);
-            connection.rows(&mark).await?;
+        let mut captured = source.as_ref().map(|it| it.columns.clone()).unwrap_or_default();
+        captured.retain(|column| !items.iter().any(|item| item.has_replaced(&column.name)));
 
-            // If the table stays as it is, the first record that it cannot store says so.
-            match connection.attempt(&alter).await? {
-                Ok(()) => {
-                    tracing::info!(pipe = self.pipe, statement = alter, "altered table {name}")
-                }
-                Err(error) if self.is_transactional => {
-                    return Err(error.context(format!("cannot alter table {name}")));
-                }
-                Err(error) => tracing::warn!(
+        let evolves = self.evolves(connection, topic, items).await?;
+        if let Some(source) = &source {
+            // A renamed key column is no new key, and a dropped one can go only with its key.
+            self.follow_lost_columns(connection, topic, &name, (source, evolves)).await?;
+            if snapshot >= source.snapshot
+                && Box::pin(self.rebuild(connection, topic, (&name, oid), source)).await?
+            {
+                self.follow_lost_columns(connection, topic, &name, (source, evolves)).await?;
+            }
+        }
+        if evolves {
+            let mut wanted = new_table::columns_for(items, &captured);
+            if let Some(source) = source.as_ref().filter(|it| self.keeps_columns(it)) {
+                wanted.retain(|it| !source.lost_columns.contains_key(&it.name));
+            }
+            self.evolve(connection, topic, &name, (&captured, wanted)).await?;
+        }
+
+        let described =
+            self.describe(connection, topic, (name, items), (source.as_ref(), &captured));
+        let (version, target) = Box::pin(described).await?;
+        let oid = version.oid;
+        self.targets
+            .insert(topic.clone(), CachedTarget { target: target.clone(), version, snapshot });
+        Ok(Some((oid, target)))
+    }
+
+    /// Adds the `wanted` columns to the table `name`, and widens its columns to the `captured` types.
+    async fn evolve(
+        &mut self,
+        connection: &mut PgConnection,
+        topic: &TopicName,
+        name: &str,
+        (captured, wanted): (&[Column], Vec<Column>),
+    ) -> Result<(), PipeError> {
+        let columns = tables::columns(connection, name).await?;
+        let alter = tables::alter_statement(connection, name, &columns, captured, wanted).await?;
+        let Some(alter) = alter else { return Ok(()) };
+        let mark = copy_state::mark_lost_columns((&self.pipe, topic.as_str()), name, captured);
+        connection.rows(&mark).await?;
+
+        // If the table stays as it is, the first record that it cannot store says so.
+        match connection.attempt(&alter).await? {
+            Ok(()) => tracing::info!(pipe = self.pipe, statement = alter, "altered table {name}"),
+            Err(error) if self.is_transactional => {
+                return Err(error.context(format!("cannot alter table {name}")));
+            }
+            Err(error) => {
+                tracing::warn!(
                     pipe = self.pipe,
                     error = error.to_string(),
                     "cannot alter table {name}"
-                ),
+                )
             }
         }
+        Ok(())
+    }
 
+    /// Describes the table `name`, after storing which of its columns `items` fill. `captured` has the
+    /// columns of `source` that no transform has replaced.
+    async fn describe(
+        &mut self,
+        connection: &mut PgConnection,
+        topic: &TopicName,
+        (name, items): (String, &[Item]),
+        (source, captured): (Option<&CapturedTable>, &[Column]),
+    ) -> Result<(TableVersion, TargetTable), PipeError> {
         // In this order, a concurrent `ALTER TABLE` makes the next batch describe the table again.
-        let version = self.inspect(connection, topic, &name).await?;
+        let mut version = self.inspect(connection, topic, &name).await?;
         let mut columns = tables::columns(connection, &name).await?;
-        let is_narrow = |column: &&TargetColumn| {
-            source.iter().any(|it| it.name == column.name && it.of.is_wider_than(column.of))
-        };
-        let narrow: Vec<String> =
-            columns.iter().filter(is_narrow).map(|it| format!("{name}.{}", it.name)).collect();
-        let unfit = UnfitColumns::new(&columns, &source);
-        tables::adopt_source_types(&mut columns, &source, self.value_rules);
-        columns.iter_mut().for_each(|column| column.replaces_nul = self.replaces_unsupported);
+        let is_untransformed = source.is_some_and(|it| it.topic.has_same_columns);
+        for column in &mut columns {
+            column.source = captured.iter().find(|it| it.name == column.name).map(|it| it.of);
+            column.is_verbatim = is_untransformed && column.source == Some(column.of);
+            column.rules = self.value_rules;
+        }
+        adopt_entry(&mut columns, &TableEntry::parse(&version.entry));
 
-        // Across partitions, rows that were inserted after the `TRUNCATE` could arrive before it.
-        let is_ordered = self.topics.get(topic).is_some_and(|(_, partitions)| *partitions == 1);
-        let target = TargetTable {
+        let unchanged = source.filter(|it| self.keeps_columns(it));
+        let mut target = TargetTable {
             columns,
             keys: connection.primary_key(&name).await?,
             name,
-            applies_truncate: self.covers(self.rules.truncate, topic) && is_ordered,
-            is_ordered,
+            applies_truncate: self.covers(self.rules.truncate, topic),
+            is_ordered: self.topics.get(topic).is_some_and(|(_, partitions)| *partitions == 1),
             owner: self.owner_of(topic),
             referrers: Vec::new(),
             has_marks: false,
             snapshot: 0,
+            truncation: None,
+            may_lack_rows: unchanged.is_none_or(|it| it.topic.lacks_snapshot),
         };
-        let oid = version.oid;
-        self.targets.insert(
-            topic.clone(),
-            CachedTarget { target: target.clone(), version, snapshot, narrow, unfit },
-        );
-        Ok(Some((oid, target)))
+
+        let mut fields = target.new_fields(items);
+        for column in unchanged.iter().flat_map(|it| &it.columns) {
+            fields.entry(column.name.clone()).or_default();
+        }
+        let names: BTreeSet<String> = target.columns.iter().map(|it| it.name.clone()).collect();
+        self.note_fields(connection, topic, (&target.name, &names), fields).await?;
+        version.entry = connection.value(&format!("SELECT {}", self.entry_query(topic))).await?;
+        adopt_entry(&mut target.columns, &TableEntry::parse(&version.entry));
+        Ok((version, target))
     }
 
     /// Runs `statement`, which creates the table `name`.
@@ -195,22 +209,25 @@ impl PostgresSink {
         Ok(())
     }
 
-    /// Returns the name of the topic's table, unless the sink is to create it and cannot yet.
+    /// Returns the name of the topic's table, unless the sink is to create it and cannot yet, or has
+    /// given it to the topic of its new name.
     async fn find_or_create(
         &mut self,
         connection: &mut PgConnection,
         topic: &TopicName,
         items: &[Item],
     ) -> Result<Option<String>, PipeError> {
-        let usual = self.table_of(topic);
-        if tables::exists(connection, &usual).await? {
-            return Ok(Some(usual));
+        let name = self.claim_table(connection, topic).await?;
+        if tables::exists(connection, &name).await? {
+            return Ok(Some(name));
         }
         let source = self.source(topic).await?;
-        let (name, exists) =
-            tables::find_table(connection, (&self.table, topic.as_str()), source.as_ref()).await?;
-        if exists {
+        if self.take_over(connection, topic, &name).await? {
             return Ok(Some(name));
+        }
+        // The snapshot in the other topic replaces these records.
+        if self.successor(topic.as_str()).is_some() {
+            return Ok(None);
         }
 
         let is_captured = source.is_some();

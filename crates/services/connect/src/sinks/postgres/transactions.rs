@@ -12,7 +12,7 @@ use keld_pipes::postgres_upsert::{TargetTable, new_table};
 use keld_types::{Offset, TopicName, TopicPartition};
 
 use super::PostgresSink;
-use super::bisection::{Deferral, UNIQUE_VIOLATION, insert};
+use super::bisection::{Deferral, insert};
 use super::copy_state::LockedCopy;
 use crate::ordered_sink::rejection;
 use crate::pipe_error::PipeError;
@@ -30,12 +30,6 @@ enum TransactionError {
     Database(#[from] PipeError),
 }
 
-impl TransactionError {
-    fn rejected(topic: &TopicName, item: &Item, reason: &str) -> Self {
-        Self::UnfitTable(rejection(topic, item, reason))
-    }
-}
-
 /// Fails with the first of the `refused` records of `items`, if there is one.
 fn check_refused(
     topic: &TopicName,
@@ -43,7 +37,9 @@ fn check_refused(
     refused: Vec<(usize, String)>,
 ) -> Result<(), TransactionError> {
     match refused.into_iter().min() {
-        Some((index, reason)) => Err(TransactionError::rejected(topic, &items[index], &reason)),
+        Some((index, reason)) => {
+            Err(TransactionError::UnfitTable(rejection(topic, &items[index], &reason)))
+        }
         None => Ok(()),
     }
 }
@@ -170,7 +166,6 @@ impl PostgresSink {
             return check_refused(topic, items, new_table::unreadable(items));
         };
         if items.iter().all(|item| item.header(ORDER.as_bytes()).is_some()) {
-            target.applies_truncate = self.covers(self.rules.truncate, topic);
             // Key changes keep using `keld_moved_rows`, where an unordered run may have left a row.
             target.is_ordered |= target.keys.is_empty();
         }
@@ -203,15 +198,12 @@ async fn write_all(
 ) -> Result<bool, TransactionError> {
     let mut has_swept = false;
     loop {
-        let deferral = Deferral { is_allowed: may_sweep && !has_swept, deletes_stale_rows: true };
+        let deferral = if may_sweep && !has_swept { Deferral::StaleRows } else { Deferral::Never };
         let outcome = insert(connection, target, items, deferral).await?;
         let outcome = outcome.map_err(TransactionError::UnfitTable)?;
         check_refused(topic, items, outcome.refused)?;
 
-        let Some((index, reason)) = outcome.deferred else { return Ok(has_swept) };
-        if reason.sqlstate() != UNIQUE_VIOLATION {
-            return Err(TransactionError::rejected(topic, &items[index], &reason.to_string()));
-        }
+        let Some((index, _)) = outcome.deferred else { return Ok(has_swept) };
         connection.rows(&target.end_snapshot(&[])).await?;
         has_swept = true;
         items = &items[index..];

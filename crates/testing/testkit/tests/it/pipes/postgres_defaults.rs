@@ -49,9 +49,17 @@ fn a_copy_follows_its_source_and_deletes_only_from_its_own_tables() {
     test.copy("guest", &["shared"], &[]);
     test.keld(&["pipe", "resync", "public.shared"]);
     test.await_status("guest", "failed", "has rows that the newest snapshot");
+    test.database.sql("INSERT INTO shared VALUES (2)");
+    test.await_status("guest", "failed", "is set aside: table shared has rows");
+    assert_eq!(in_copy(&test, "SELECT id FROM shared ORDER BY id"), "1\n99");
+    in_copy(&test, "DELETE FROM keld_stale_rows");
+    keld_testkit::eventually("the table continues", || {
+        let count = in_copy(&test, "SELECT count(*) FROM shared");
+        (count == "3").then_some(()).ok_or(count)
+    });
     test.database.sql("TRUNCATE shared");
     test.await_status("guest", "failed", "was truncated");
-    assert_eq!(in_copy(&test, "SELECT id FROM shared ORDER BY id"), "1\n99");
+    assert_eq!(in_copy(&test, "SELECT id FROM shared ORDER BY id"), "1\n2\n99");
 
     // After `pg_restore`, the state of another pipe that is idle still has the table's old OID.
     let restored = "INSERT INTO keld_offsets SELECT 'idle', topic, part, topic_id, next, \
@@ -64,21 +72,30 @@ fn a_copy_follows_its_source_and_deletes_only_from_its_own_tables() {
 }
 
 #[test]
-fn a_table_that_two_topics_share_is_reported_and_never_truncated() {
+fn tables_of_one_name_get_their_own_copies_and_a_shared_copy_is_never_truncated() {
     let rows = format!("{PEOPLE}; CREATE SCHEMA eu; SET search_path = eu; {PEOPLE}");
     let test = Fixture::without_source("SELECT 1", &rows, &["people"]);
     test.keld(&["topic", "create", "db.eu.people"]);
     test.database.follow(&test.node, "db", &[]);
-    test.copy("copy", &[], &["from=db.*"]);
-    test.await_copies(&["people"]);
-    test.await_status("copy", "running", "both write to table people");
     for table in ["public.people", "eu.people"] {
-        await_table(&test.node, ("copy", table), "failed", "both write to table people");
+        await_table(&test.node, ("db", table), "current", "");
     }
+    test.copy("copy", &[], &["from=db.*"]);
+    test.copy("merged", &[], &["from=db.*", "sink.table=merged"]);
+    let await_counts = |expected: &str| {
+        keld_testkit::eventually(expected, || {
+            let counts =
+                ["people", "eu_people", "merged"].map(|it| format!("(SELECT count(*) FROM {it})"));
+            let counts = test.database.ask_in("copy", &format!("SELECT {}", counts.join(", ")))?;
+            (counts.trim() == expected).then_some(()).ok_or(counts)
+        });
+    };
+    await_counts("2|2|2");
 
     test.database.sql("TRUNCATE eu.people");
-    test.await_status("copy", "failed", "fills from one topic");
-    assert_eq!(in_copy(&test, "SELECT count(*) FROM people"), "2");
+    test.await_status("merged", "failed", "fills from one topic");
+    await_counts("2|0|2");
+    assert_eq!(test.keld(&["pipe", "verify", "copy"]).matches("equal").count(), 2);
 }
 
 #[test]

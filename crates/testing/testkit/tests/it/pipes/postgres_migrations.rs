@@ -107,14 +107,13 @@ fn a_new_type_or_key_is_followed_with_auto_alter_and_otherwise_named() {
          ALTER TABLE rates ALTER rate TYPE numeric; INSERT INTO rates VALUES (2, 1.2345)",
     );
     test.await_copies(&tables);
-    test.await_status("spread", "running", "table spread may differ from its source");
+    test.await_copies(&["spread"]);
     eventually("the text column is replaced by one for a count of days", || {
         let response = read_tables(&[test.directory("retyped")]).remove(0);
         let table: Value = serde_json::from_str(&response).expect("JSON");
         (table["rows"][0]["day"] == 20_455).then_some(()).ok_or(response)
     });
-    test.await_status("plain", "running", "column day has another type in the source");
-    test.await_status("plain", "running", "the copy of plain lacks changes");
+    test.await_status("plain", "failed", "column day of table plain is text, but has another type");
     assert_eq!(plain(), Ok("1\n".to_owned()), "a rejected row is not stale");
 }
 
@@ -397,7 +396,10 @@ fn a_new_table_joins_a_sink_whose_pattern_matches_it() {
 
     // Without `sink.truncate=true`, this change is rejected.
     test.database.sql("TRUNCATE shop_b");
-    test.await_status("copy", "running", "the copy of shop_b lacks changes that were rejected");
+    test.await_status("copy", "failed", "the source table was truncated");
+    test.database.script("copy", "DELETE FROM shop_b");
+    test.keld(&["pipe", "resync", "shop_b"]);
+    test.await_status("copy", "running", "");
 
     test.database.sql("DROP TABLE shop_b");
     await_table(&test.node, ("db", "public.shop_b"), "behind", "it is dropped");

@@ -116,11 +116,15 @@ fn a_copy_equals_its_source() {
         (rows == "small\n").then_some(()).ok_or(rows)
     });
 
-    // An orphan row stops waiting.
+    // An orphan row goes to the dead-letter topic if it may not wait.
     keld(&node, &["topic", "create", "orders", "--partitions", "1"], "").expect("created");
     let rows = "{\"id\":8,\"customer\":1}\n{\"id\":9,\"customer\":500}\n";
     keld(&node, &["produce", "orders"], rows).expect("produced");
-    create(&node, "orphans", &[&sink[..], &["from=orders", "sink.foreign.key.wait.ms=1"]].concat());
+    create(
+        &node,
+        "orphans",
+        &[&sink[..], &["from=orders", "sink.table=orders", "sink.foreign.key.wait.ms=0"]].concat(),
+    );
     eventually("the orphan is rejected", || {
         let rejected = try_read(&node, "orphans-errors", "%s\n")?;
         (rejected == [r#"{"id":8,"customer":1}"#]).then_some(()).ok_or(format!("{rejected:?}"))
@@ -131,7 +135,9 @@ fn a_copy_equals_its_source() {
     in_copy(&format!(
         "CREATE USER writer PASSWORD '{PASSWORD}'; GRANT CREATE ON SCHEMA public TO writer; GRANT ALL ON keld_offsets TO writer"
     ));
-    let settings = [&sink[..2], &sink[3..], &["sink.user=writer", "from=orders"]].concat();
+    let settings =
+        [&sink[..2], &sink[3..], &["sink.user=writer", "from=orders", "sink.table=orders"]]
+            .concat();
     let settings = settings.into_iter().flat_map(|setting| ["-c", setting]);
     let command: Vec<&str> = ["pipe", "create", "denied"].into_iter().chain(settings).collect();
     // The command fails if it already sees the error.
