@@ -146,7 +146,7 @@ impl TargetColumn {
 
     /// Fails if the column would drop the nanoseconds of `node`, and must not.
     pub(super) fn check_nanoseconds(&self, node: Node<'_>) -> Result<(), InexactValue> {
-        match self.rules.is_exact && self.of.drops_nanoseconds(node) {
+        match self.rules.is_exact && !self.is_verbatim && self.of.drops_nanoseconds(node) {
             true => Err(InexactValue::Nanoseconds),
             false => Ok(()),
         }
