@@ -117,7 +117,7 @@ fn records_of_other_people_stay(dev: &Dev) {
 
 fn the_dead_letters_of_a_deleted_pipe_are_erased(dev: &Dev) {
     ok(dev, "produce forms -K |", "anna|no JSON\nben|none\n");
-    pipe(dev, "gone", &["from=forms", "to=parsed", "step.1=remove .at"]);
+    pipe(dev, "gone", &["from=forms", "to=parsed", "step.1=compute .at = 1"]);
     await_count(dev, "gone-errors", 2);
     ok(dev, "pipe delete gone", "");
 
