@@ -20,8 +20,9 @@ use crate::profile::Profile;
 
 /// The test name filters that select the multi-node tests if the command line gives none. The
 /// longest tests come first, so that the run does not end with idle cores.
-const DEFAULT: [&str; 8] = [
+const DEFAULT: [&str; 9] = [
     "pipes::random_histories::copies_equal",
+    "pipes::model::",
     "pipes::postgres_random_",
     "ecosystem_applications::",
     "crash_recovery::",

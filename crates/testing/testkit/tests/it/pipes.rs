@@ -13,6 +13,7 @@ mod iceberg_sink;
 mod input_gaps;
 mod kept_values;
 mod link_failover;
+mod model;
 mod mysql_changes;
 mod mysql_debezium;
 mod mysql_failures;

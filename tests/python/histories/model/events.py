@@ -1,0 +1,59 @@
+"""Turns a log of changes into rows, as a receiver that knows only the manual would."""
+
+import json
+from dataclasses import dataclass
+
+# The value of a large column that an update did not change.
+UNCHANGED = "__debezium_unavailable_value"
+
+
+def row_of(value):
+    return value["after"] if "op" in value else value
+
+
+@dataclass
+class Event:
+    """A key as text, and its value. A tombstone's value is `None`."""
+
+    key: str
+    value: dict | None
+
+    @classmethod
+    def of_value(cls, value):
+        """Reads the output of a sink that writes only values."""
+        assert value is not None, "a tombstone does not say which key was deleted"
+        if value.get("__deleted"):
+            return cls(key_text(value["__key"].get("id")), None)
+        row = value.get("after") or value.get("before") or value
+        return cls(key_text(row.get("id")), value)
+
+
+def key_text(number):
+    return json.dumps({"id": number}, separators=(",", ":"))
+
+
+def is_before(change, truncation):
+    """Compares two change events, which may be in different partitions."""
+    first, second = change["source"], truncation["source"]
+    if first["lsn"] is not None and second["lsn"] is not None:
+        return first["lsn"] < second["lsn"]
+    return first["ts_ms"] <= second["ts_ms"]
+
+
+def current_rows(events):
+    """The rows after `events`, which are in order for each key."""
+    latest, truncations = {}, []
+    for event in events:
+        operation = (event.value or {}).get("op")
+        if operation == "t":
+            truncations.append(event.value)
+        elif event.value is None or operation == "d":
+            latest.pop(event.key, None)
+        else:
+            row = row_of(event.value)
+            old_row = row_of(latest.get(event.key, {}))
+            row |= {name: old_row[name] for name in old_row if row.get(name) == UNCHANGED}
+            latest[event.key] = event.value
+
+    values = (it for it in latest.values() if not any(is_before(it, at) for at in truncations))
+    return [row_of(value) for value in values]
