@@ -4,7 +4,6 @@ pub(crate) mod captured_tables;
 pub(crate) mod config;
 pub(crate) mod snapshot_offsets;
 mod startup;
-pub(crate) mod stopped_tables;
 mod wire;
 
 use std::collections::BTreeMap;
@@ -98,12 +97,13 @@ impl PgConnection {
         })??;
 
         // A replication command must be alone in its query, and no pooler shares such a connection.
-        for setting in FORMATS {
-            if is_replication {
-                connection.rows(&format!("SET {setting}")).await?;
-            } else {
-                connection.set_local(setting);
-            }
+        if is_replication {
+            // The server decodes each transaction, and exports a snapshot, within one of its own.
+            let mut settings = connection.without_time_limits();
+            settings.extend(FORMATS.into_iter().chain(connection.unchecked_encoding()));
+            connection.rows(&format!("SET {}", settings.join("; SET "))).await?;
+        } else {
+            FORMATS.into_iter().for_each(|setting| connection.set_local(setting));
         }
         Ok(connection)
     }

@@ -6,4 +6,5 @@ pub(crate) mod http;
 pub(crate) mod mysql;
 pub(crate) mod otlp;
 pub(crate) mod postgres;
+mod stopped_tables;
 pub(crate) mod syslog;

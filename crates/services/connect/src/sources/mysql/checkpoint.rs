@@ -15,8 +15,9 @@ use super::packets::MySqlError;
 use crate::connector_traits::SourceContext;
 use crate::pipe_error::PipeError;
 use crate::postgres::captured_tables::{self, CapturedTable, KEY_PREFIX, ResyncResponse, TableEnd};
-use crate::postgres::{snapshot_offsets, stopped_tables};
+use crate::postgres::snapshot_offsets;
 use crate::source_offsets::{Position, PositionScope, Positions, to_value};
+use crate::sources::stopped_tables;
 
 pub(super) const POSITION_KEY: &str = "binlog";
 pub(super) const TABLES_KEY: &str = "binlog-tables";

@@ -18,8 +18,9 @@ use super::unpublished_changes::UnpublishedChanges;
 use crate::connector_traits::SourceContext;
 use crate::pipe_error::PipeError;
 use crate::postgres::captured_tables::{self, CapturedTable, KEY_PREFIX, ResyncResponse, TableEnd};
-use crate::postgres::{snapshot_offsets, stopped_tables};
+use crate::postgres::snapshot_offsets;
 use crate::source_offsets::{Position, PositionScope, Positions, to_value};
+use crate::sources::stopped_tables;
 
 /// The key under which the source stores its [`WalPosition`] in the positions topic.
 const POSITION_KEY: &str = "place";

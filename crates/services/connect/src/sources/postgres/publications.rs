@@ -113,7 +113,7 @@ impl Publications {
             }
         }
         this.inserts = Some(inserts.clone());
-        let is_wanted = this.computes_generated_columns(checkpoint);
+        let is_wanted = checkpoint.ctx.options.is("generated.columns");
         let keep_generated =
             publish_generated_columns(control, [slot, &inserts], is_wanted).await?;
         if let Err(reason) = ddl_event_trigger::install(control, slot, &inserts).await? {
@@ -209,12 +209,6 @@ impl Publications {
         self.inserts.is_some()
     }
 
-    /// Whether the source adds generated columns to changes. An administrator's publication decides
-    /// the columns itself.
-    pub(super) fn computes_generated_columns(&self, checkpoint: &Checkpoint<'_>) -> bool {
-        self.is_managed() && checkpoint.ctx.options.is("generated.columns")
-    }
-
     /// Returns the name of the PostgreSQL publication that lists every table that the pipe
     /// captures.
     pub(super) fn scope(&self) -> &str {
@@ -253,14 +247,10 @@ impl Publications {
         };
         checkpoint.published = tables.iter().map(|it| it.root).collect();
         self.note_unlogged(control, checkpoint, &tables).await?;
-        if !self.computes_generated_columns(checkpoint) {
+        if !checkpoint.ctx.options.is("generated.columns") {
             let generated = system_catalogs::generated_columns(control, self.scope()).await?;
-            let advice = match self.is_managed() {
-                true => {
-                    " (generated): set source.generated.columns=true, or compute them in the copy"
-                }
-                false => " (generated): a copy must compute them itself",
-            };
+            let advice =
+                " (generated): set source.generated.columns=true, or compute them in the copy";
             warn_of(&mut warnings, "changes have no values for", &generated, advice);
         }
         warnings.extend(checkpoint.defects());

@@ -327,9 +327,6 @@ impl SlotSnapshot {
     /// transactions that are open, but blocks none.
     async fn export(ctx: &SourceContext, config: &PgConfig, slot: &str) -> Result<Self, PipeError> {
         let mut exporter = PgConnection::open(&ctx.worker.env, config, true).await?;
-        for setting in exporter.without_time_limits() {
-            exporter.rows(&format!("SET {setting}")).await?;
-        }
         exporter.timeout = None;
         let create = format!("CREATE_REPLICATION_SLOT {slot} LOGICAL pgoutput EXPORT_SNAPSHOT");
         let warning = ctx.report.status().reason;

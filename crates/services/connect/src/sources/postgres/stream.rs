@@ -42,9 +42,6 @@ impl Session<'_> {
     async fn start_replication(&mut self, lsn: u64) -> Result<PgConnection, PipeError> {
         let env = &self.checkpoint.ctx.worker.env;
         let mut connection = PgConnection::open(env, &self.config, true).await?;
-        if let Some(setting) = connection.unchecked_encoding() {
-            connection.rows(&format!("SET {setting}")).await?;
-        }
         let start = format!(
             "START_REPLICATION SLOT {} LOGICAL {:X}/{:X} (proto_version '1', publication_names {})",
             quoted(&self.slot.name),
@@ -83,8 +80,15 @@ impl Session<'_> {
         Box::pin(self.follow_logged_names(oid)).await?;
         if let Some(table) = self.changes.table(oid) {
             self.checkpoint.describe_table(table);
-            if self.publications.computes_generated_columns(&self.checkpoint) {
+            if self.checkpoint.ctx.options.is("generated.columns") {
                 let mut columns = generated_columns::of_table(&mut self.control, oid).await?;
+                if !columns.is_empty() && !self.publications.is_managed() {
+                    let publication = self.publications.scope();
+                    let omitted =
+                        system_catalogs::omitted_columns(&mut self.control, publication, oid)
+                            .await?;
+                    columns.retain(|it| !omitted.contains(&it.column.name));
+                }
                 self.checkpoint.exclude_generated(table, &mut columns);
                 self.generated.insert(table.topic.clone(), columns);
                 self.generated.retain(|_, columns| !columns.is_empty());

@@ -242,6 +242,22 @@ pub(super) async fn generated_columns(
     Ok(control.texts(&query).await?.into_iter().map(|[name]| name).collect())
 }
 
+/// The columns of the table `oid` that `publication` does not list, so that snapshots omit them.
+pub(super) async fn omitted_columns(
+    control: &mut PgConnection,
+    publication: &str,
+    oid: u32,
+) -> Result<Vec<String>, PipeError> {
+    let query = format!(
+        "SELECT a.attname FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace \
+         JOIN pg_attribute a ON a.attrelid = c.oid JOIN pg_publication_tables t \
+             ON t.pubname = {} AND t.schemaname = n.nspname AND t.tablename = c.relname \
+         WHERE c.oid = {oid} AND NOT nullif(to_jsonb(t) -> 'attnames', 'null') ? a.attname::text",
+        literal(publication)
+    );
+    Ok(control.texts(&query).await?.into_iter().map(|[name]| name).collect())
+}
+
 /// All unlogged tables of the database.
 pub(super) async fn unlogged(control: &mut PgConnection) -> Result<Vec<String>, PipeError> {
     let query = "SELECT format('%I.%I', n.nspname, c.relname) FROM pg_class c \

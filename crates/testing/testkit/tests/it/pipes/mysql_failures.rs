@@ -1,6 +1,7 @@
-//! The `mysql` source through a snapshot under load, a killed node, a failover, a purged binlog and
-//! a restore.
+//! The `mysql` source through a snapshot under load, a killed node, a failover, a purged binlog, a
+//! restore and replication that is not logged.
 
+use super::await_table;
 use super::mysql_fixture::{Fixture, Flavor, Server, eventually, finish};
 use serde_json::Value;
 
@@ -136,4 +137,26 @@ fn mysql_changes_survive_kills_failover_purge_and_restore() {
 #[test]
 fn mariadb_changes_survive_kills_failover_purge_and_restore() {
     survives_failures(Flavor::MariaDb);
+}
+
+#[test]
+fn an_incomplete_binlog_stops_the_pipe_and_a_zero_date_in_a_key_fails_its_table() {
+    let test = Fixture::with_options(Flavor::MariaDb, &["--log-slave-updates=OFF"]);
+    test.server.sql(
+        "SET sql_mode = ''; CREATE TABLE small (id int PRIMARY KEY, n int) SELECT 1 AS id, 1 AS n; \
+         CREATE TABLE days (day date PRIMARY KEY); INSERT INTO days VALUES ('0000-00-00')",
+    );
+    test.follow(&[]);
+    assert_eq!(test.await_equal("small"), "r");
+    await_table(&test.node, ("db", "shop.days"), "failed", "db-errors");
+
+    // Any DDL makes the pipe check the server at once.
+    test.server.sql(&format!(
+        "CHANGE MASTER TO MASTER_HOST = '127.0.0.1', MASTER_PORT = {}; START REPLICA SQL_THREAD; \
+         DROP TABLE days",
+        test.server.port
+    ));
+    test.await_status("log_slave_updates is OFF");
+    test.server.sql("SET sql_log_bin = 0; UPDATE small SET n = 2; STOP REPLICA");
+    assert_eq!(test.await_equal("small"), "r|r");
 }

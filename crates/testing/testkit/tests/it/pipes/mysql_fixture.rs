@@ -145,6 +145,8 @@ impl Server {
             Flavor::MySql => ["--gtid-mode=ON", "--enforce-gtid-consistency", "--mysqlx=OFF"],
             Flavor::MariaDb => ["--binlog-format=ROW", "--log-slave-updates", "--gtid-strict-mode"],
         });
+        // The last value of an option counts.
+        command.args(self.options);
         let child =
             command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
         self.child = Some(Killed(child.expect("the server runs")));

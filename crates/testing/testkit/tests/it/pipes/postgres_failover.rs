@@ -2,7 +2,7 @@
 //! snapshots outlast the `transaction_timeout` of that version.
 
 use super::postgres_fixture::{Database, install_postgres_17};
-use super::{await_table, node, try_read};
+use super::{node, try_read};
 use crate::transactions::commands::keld;
 use keld_testkit::eventually;
 use serde_json::Value;
@@ -45,11 +45,12 @@ fn a_promoted_standby_continues_the_stream_without_a_snapshot() {
     standby.restart_with(&[]);
     await_events("rcd");
 
+    // Decoding these rows, and then reading them, takes longer than the limit.
     standby.sql(
-        "CREATE TABLE large AS SELECT generate_series(1, 400000) AS id;
-         ALTER DATABASE postgres SET transaction_timeout = '1s'",
+        "CREATE TABLE large AS SELECT generate_series(1, 200000) AS id;
+         ALTER DATABASE postgres SET transaction_timeout = '1s';
+         SELECT pg_terminate_backend(active_pid) FROM pg_replication_slots",
     );
-    await_table(&node, ("db", "public.large"), "current", "");
-    keld(&node, &["pipe", "resync", "large"], "").expect("read again");
+    eventually("the table is read again", || keld(&node, &["pipe", "resync", "large"], ""));
     assert!(!node.output().contains("snapshot of public.large failed"));
 }

@@ -113,16 +113,24 @@ fn check_recreated_slot(test: &Fixture) {
     await_record(test, "db.public.sums", r#""n":5"#);
 }
 
-fn check_invalid_text(test: &Fixture) {
+fn check_invalid_text_and_own_publication(test: &Fixture) {
     test.database.sql("CREATE DATABASE legacy ENCODING 'SQL_ASCII' TEMPLATE template0");
     let insert = r"INSERT INTO names VALUES (@1, E'Ren\xe9 @'), (@2, 'Zoë @')";
-    test.database.script("legacy", "CREATE TABLE names (id int PRIMARY KEY, name text)");
+    // The pipe leaves a publication with options to its administrator.
+    test.database.script(
+        "legacy",
+        "CREATE TABLE names (id int PRIMARY KEY, name text, twice int GENERATED ALWAYS AS (id * 2) STORED);
+         CREATE TABLE listed (LIKE names INCLUDING ALL);
+         CREATE PUBLICATION keld_old FOR TABLE names, listed (id) WITH (publish_via_partition_root)",
+    );
     test.database.script("legacy", &insert.replace('@', "1"));
     test.database.follow(&test.node, "old", &["source.database=legacy"]);
     await_record(test, "old.public.names", "Zoë 1");
     test.database.script("legacy", &insert.replace('@', "2"));
+    test.database.script("legacy", "INSERT INTO listed VALUES (1)");
 
-    assert!(!await_record(test, "old.public.names", "Zoë 2").contains("Ren"));
+    assert!(!await_record(test, "old.public.names", r#""Zoë 2","twice":44"#).contains("Ren"));
+    await_record(test, "old.public.listed", r#""after":{"id":1}"#);
     assert!(await_record(test, "old-errors", r"Ren\\xe9 2").contains(r"Ren\\xe9 1"));
     await_table(&test.node, ("old", "public.names"), "failed", "old-errors");
 }
@@ -141,5 +149,5 @@ fn a_table_is_right_or_its_state_says_why_not() {
     check_renames(&test);
     check_lag(&test);
     check_recreated_slot(&test);
-    check_invalid_text(&test);
+    check_invalid_text_and_own_publication(&test);
 }

@@ -9,9 +9,9 @@ use keld_pipes::postgres::oversized_row_error;
 use keld_pipes::{Item, Payload};
 use serde_json::Value;
 
-use super::captured_tables::CapturedTable;
 use crate::connector_traits::SourceContext;
 use crate::pipe_error::PipeError;
+use crate::postgres::captured_tables::CapturedTable;
 use crate::source_offsets::Position;
 use crate::source_writer::EventCounts;
 use crate::topic_defects::TopicDefects;
@@ -23,7 +23,7 @@ const STOPPED: &str = "its table is stopped at a change that is too large: run k
 
 /// Marks the changes of stopped tables among `items`, after it has stopped those that have a change
 /// which is too large. Returns the positions to store with them.
-pub(crate) async fn hold_back(
+pub(super) async fn hold_back(
     ctx: &SourceContext,
     tables: &mut BTreeMap<String, CapturedTable>,
     defects: &mut TopicDefects,
