@@ -133,6 +133,16 @@ fn plain_records_are_stored_exactly_or_stop_only_their_table() {
     database.script("copy", "ALTER TABLE prices ALTER id TYPE numeric");
     await_rows(&database, "SELECT * FROM prices, lines", "19.999|1|1|2");
     assert!(!run(&["topic", "list"], "").contains("-errors"));
+
+    // This is what release 0.5 leaves: offsets without entries, and one table for both topics.
+    database.script(
+        "copy",
+        "ALTER TABLE eu_goods RENAME TO goods; DELETE FROM keld_offsets WHERE part = -3",
+    );
+    send("us.goods", "1|{\"id\":1,\"item\":\"sofa\"}\n");
+    send("people", "3|{}\n");
+    await_stop("us.goods", "have both written to table goods");
+    await_rows(&database, "SELECT item, (SELECT count(*) FROM people) FROM goods", "lamp|3");
 }
 
 #[test]
