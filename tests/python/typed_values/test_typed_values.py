@@ -219,7 +219,7 @@ def like(expected, found, is_text):
         case list(), list():
             return [like(wanted, item, is_text) for wanted, item in zip(expected, found, strict=True)]
         case datetime.date() | datetime.time(), str() if is_text:
-            return type(expected).fromisoformat(found)
+            return like(expected, type(expected).fromisoformat(found), is_text)
         case datetime.datetime(), datetime.datetime() if not found.tzinfo:
             return found.replace(tzinfo=datetime.UTC)
         case decimal.Decimal(), str() if is_text:
@@ -309,6 +309,9 @@ class TypedValues(unittest.TestCase):
     def check_plain(self, reader, read, rows, form):
         """In plain JSON, Avro's bytes have one character each, and only a change event quotes its decimals."""
         self.check(reader, read, as_characters(rows) if form == "avro" else rows, is_text=form == "events")
+
+    def check_dead_letter(self, name, text):
+        self.check(text, lambda: [{"id": 1}] * (text in printed(f"{name}-errors", "-f", "%h")), [{"id": 1}])
 
     def check_warning(self, name, text):
         self.check(text, lambda: [{"id": 1}] * (text in keld("pipe", "explain", name, check=False).stdout), [{"id": 1}])
@@ -547,24 +550,131 @@ class TypedValues(unittest.TestCase):
             self.check(sink, lambda directory=directory: self.read_table(directory), expected)
         self.check_warning(f"{name}_counts", "set logical.types=true")
 
-    def test_a_numeral_is_never_stored_as_bytes_in_silence(self):
+    def test_a_numeral_is_never_stored_as_bytes(self):
         name = f"prices{SEED}"
         schema = model.avro_schema({"price": model.DECIMALS[0]})
         register(name, schema)
-        for form, price, is_stored, is_reported in [
-            ("auto", "19.99", False, True),
-            ("auto", "19,99", False, True),
-            ("auto", "12", True, True),
-            ("auto", "N/A", True, True),
-            ("typed", "N/A", False, True),
-            ("avro", "9.50", True, True),
-            ("typed", "12", True, False),
+        for form, price, is_stored in [
+            ("auto", "19.99", False),
+            ("auto", "19,99", False),
+            ("auto", "12", False),
+            ("auto", "N/A", False),
+            ("typed", "N/A", False),
+            ("avro", "9.50", False),
+            ("avro", "12", False),
+            ("avro", "N/A", True),
+            ("avro", 125.94, True),
+            ("typed", "12", True),
         ]:
             done = keld("produce", name, "--value-format", form, "--no-readable", "--no-strict", text=json.dumps({"price": price}), check=False)
-            self.assertEqual((done.returncode == 0, "field price" in done.stderr), (is_stored, is_reported), done)
+            self.assertEqual((done.returncode == 0, "field price" in done.stderr), (is_stored, not is_stored), done)
         prices = [str(row["price"]) for row in avro_rows(name, schema)]
-        self.assertEqual(prices, ["125.94", "51239.05", "9593295.84", "12.00"])
-        self.assertEqual(printed(name, "--grep", "125.94", "-f", "%o"), "0")
+        self.assertEqual(prices, ["51239.05", "125.94", "12.00"])
+        self.assertEqual(printed(name, "--grep", "125.94", "-f", "%o"), "1")
+
+    def test_a_changed_scale_is_refused_and_a_changed_unit_is_converted(self):
+        name = f"changed{SEED}"
+        millis, micros, plain = (model.avro_schema({"id": model.LONG, "at": it}) for it in (model.MILLIS, model.MICROS, model.LONG))
+        register(f"{name}_price", model.avro_schema({"price": model.DECIMALS[0]}))
+        with self.assertRaisesRegex(Exception, "LOGICAL_TYPE_MISMATCH"):
+            register(f"{name}_price", model.avro_schema({"price": model.DECIMALS[1]}))
+
+        send(name, [register(name, millis) + model.encode(millis, {"id": 1, "at": 7})])
+        register(f"{name}_out", plain)
+        pipe(name, [f"from={name}", f"to={name}_out"], [f"convert {name}_out-value"])
+        self.check("stored unit", lambda: [{"id": 1}] * (f"{name}/*convert" in printed("__keld_pipe_positions", "-f", "%k")), [{"id": 1}])
+        keld("pipe", "pause", name)
+        for number, count in (2, 8000), (3, 8001):
+            producer.produce(name, register(name, micros) + model.encode(micros, {"id": number, "at": count}))
+        self.assertEqual(producer.flush(TIMEOUT_S), 0)
+        keld("pipe", "resume", name)
+        self.check_dead_letter(name, "another unit")
+        self.check("convert", lambda: avro_rows(f"{name}_out", plain), [{"id": 1, "at": 7}, {"id": 2, "at": 8}])
+
+    def test_an_unlikely_time_is_written_once_its_unit_is_named(self):
+        name = f"unlikely{SEED}"
+        schema = model.avro_schema({"id": model.LONG, "at": model.MICROS})
+        register(f"{name}_out", schema)
+        send(name, [json.dumps({"id": 1, "at": 1_767_225_600_000})])
+        settings, convert, step = [f"from={name}", f"to={name}_out"], f"convert {name}_out-value", "compute .at = time(.at, 'ms')"
+        pipe(name, settings, [convert])
+        self.check_dead_letter(name, step)
+
+        pipe(f"{name}_named", settings, [step, convert])
+        pipe(f"{name}_rows", [f"from={name}", *postgres("sink")], [step])
+        rows = [{"id": 1, "at": datetime.datetime(2026, 1, 1, tzinfo=datetime.UTC)}]
+        self.check("convert", lambda: avro_rows(f"{name}_out", schema), rows)
+        self.check("PostgreSQL", lambda: table_rows(name), rows)
+
+    def test_change_events_keep_their_types_in_a_topic_without_stored_columns(self):
+        name = f"mirror{SEED}"
+        row = {"id": 1, "at": datetime.datetime(2026, 1, 1, tzinfo=datetime.UTC), "span": datetime.time(12, 30)}
+        shape = {"id": model.LONG, "at": model.MILLIS, "span": model.Kind("int", "time(3)")}
+        topic, _ = write("events", name, {field: model.Union([kind]) for field, kind in shape.items()}, [], [row])
+        self.check("source", lambda: [it["after"] for it in parse(printed(topic))], [{"id": 1}])
+        keld("produce", f"{name}_copy", "-J", text=printed(topic, "-J"))
+
+        database.execute(f"CREATE TABLE {name}_copy (id int PRIMARY KEY, at timestamp(6), span time(6))")
+        pipe(f"{name}_rows", [f"from={name}_copy", *postgres("sink")])
+        self.check("PostgreSQL", lambda: table_rows(f"{name}_copy"), [row])
+        found = parse(printed(f"{name}_copy", "--where", ".after.at = 2026-01-01"))
+        self.assertEqual([it["after"]["at"] for it in found], ["2026-01-01T00:00:00"])
+
+    def test_a_schema_whose_rule_encrypts_is_refused(self):
+        name = f"rules{SEED}"
+        rule = {"name": "pii", "kind": "TRANSFORM", "type": "ENCRYPT", "mode": "WRITEREAD", "tags": ["PII"]}
+        for topic in name, f"{name}_view":
+            body = json.dumps({"defaultRuleSet": {"domainRules": [rule]}}).encode()
+            url = f"{os.environ['REGISTRY']}/config/{topic}-value"
+            urllib.request.urlopen(urllib.request.Request(url, body, {"Content-Type": "application/json"}, method="PUT"), timeout=TIMEOUT_S).close()
+        register(name, model.avro_schema({"card": model.TEXT}))
+        send(f"{name}_in", [json.dumps({"card": "4111"})])
+
+        for text, command in [
+            ('{"card":"4111"}', ["produce", name, "--value-format", "auto"]),
+            ("card\n4111\n", ["produce", name, "--format", "csv"]),
+            ("", ["pipe", "create", name, f"-cfrom={name}_in", f"-cto={name}", f"-cstep.1=convert {name}-value"]),
+            ("", ["sql", f"CREATE MATERIALIZED VIEW {name}_view WITH (format = 'avro') AS SELECT card FROM {name}_in"]),
+        ]:
+            done = keld(*command, text=text, check=False)
+            self.assertEqual((done.returncode != 0, "ENCRYPT rule `pii`" in done.stderr), (True, True), done)
+        self.assertEqual(printed(name), "")
+
+    def test_a_search_decodes_each_record_and_fails_if_it_cannot(self):
+        name = f"mixed{SEED}"
+        schema = model.avro_schema({"id": model.LONG})
+        send(name, [register(name, schema) + model.encode(schema, {"id": 4242}), *[json.dumps({"id": 1})] * 300])
+        self.assertEqual(parse(keld("consume", name, "--where", ".id = 4242").stdout), [{"id": 4242}])
+        self.assertEqual(keld("consume", name, "--grep", "4242", "-f", "%o").stdout, "0")
+        for search in {"where": ".id = 4242"}, {"find": "4242"}:
+            self.assertEqual(console_rows(name, **search), [{"id": 4242}])
+
+        keld("produce", name, text='{"id":"2026-01-02"}')
+        done = keld("consume", name, "--where", ".id = 2026-01-02", check=False)
+        self.assertEqual((done.returncode, parse(done.stdout)), (1, [{"id": "2026-01-02"}]), done)
+
+        producer.produce(name, struct.pack(">bi", 0, 999_999) + b"\x02")
+        self.assertEqual(producer.flush(TIMEOUT_S), 0)
+        done = keld("consume", name, "--where", ".id = 4242", check=False)
+        self.assertEqual((done.returncode, "schema 999999 is not known" in done.stderr), (1, True), done)
+        with self.assertRaisesRegex(AssertionError, "schema 999999 is not known"):
+            console_rows(name, where=".id = 4242")
+
+    def test_older_bytes_become_text_and_unions_keep_their_values_in_postgres(self):
+        name = f"promoted{SEED}"
+        older, newer = (model.avro_schema({"id": model.LONG, "word": it}) for it in (model.BYTES, model.TEXT))
+        first = register(name, older) + model.encode(older, {"id": 1, "word": "é".encode()})
+        send(name, [first, register(name, newer) + model.encode(newer, {"id": 2, "word": "é"})])
+        pipe(name, [f"from={name}", *postgres("sink")])
+        directory = table_pipe(f"{name}_table", "iceberg", [f"from={name}"]) / name
+        for read in (lambda: table_rows(name)), (lambda: self.read_table(directory)):
+            self.check("promotion", read, [{"word": "é"}] * 2)
+
+        topic = f"{name}_union"
+        shape = {"id": model.LONG, "at": model.Union([model.DATE, model.MILLIS, model.DECIMALS[0]])}
+        write("avro", topic, shape, [{"id": number, "at": it} for number, it in enumerate([1, 86_400_000_000, b"12"])], [])
+        pipe(topic, [f"from={topic}", *postgres("sink")])
+        self.check("union", lambda: table_rows(topic), [{"at": it} for it in ("1970-01-02", "1972-09-27T00:00:00Z", "125.94")])
 
 
 if __name__ == "__main__":

@@ -77,6 +77,7 @@ impl BatchFilter {
                 let record = record.ok()?;
                 let length: usize = record.key.iter().chain(&record.value).map(Bytes::len).sum();
                 if length > RECORD_BYTES_MAX
+                    || self.search.needs_decoding(&record)
                     || self.search.finds(&self.partition, &record)
                     || self.search.undecided().is_some()
                 {
@@ -128,6 +129,30 @@ mod tests {
             for codec in [Compression::None, Compression::Zstd] {
                 let batch = batch(10, &values, codec);
                 assert_eq!(leaves_out(&mut sieve, &batch), is_left_out, "{patterns:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_batch_with_a_schema_is_skipped_only_if_the_search_reads_no_data() {
+        let prefixed = batch(10, &["text", "\0\0\0\0\x07data"], Compression::Zstd);
+        let mut builder = BatchBuilder::new(Compression::None).base_offset(Offset::new(10));
+        let headers =
+            ["trace", "__value_schema_id"].map(|name| keld_record::Header::new(name, "1"));
+        builder.append(0, None, Some(b"data"), &headers).expect("fits");
+
+        for batch in [prefixed, builder.finish().expect("records").to_vec()] {
+            for (patterns, conditions, is_left_out) in [
+                (&["42"][..], &[][..], false),
+                (&[], &[".a = 2"], false),
+                (&[], &["offset = 2"], true),
+            ] {
+                let mut sieve = sieve(patterns, conditions).expect("a search");
+                assert_eq!(
+                    leaves_out(&mut sieve, &batch),
+                    is_left_out,
+                    "{patterns:?} {conditions:?}"
+                );
             }
         }
     }

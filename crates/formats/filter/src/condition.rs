@@ -457,6 +457,11 @@ impl Condition {
         self.expression.collect_fields(of_key, found);
     }
 
+    /// Whether the condition reads the key, the value or a field of them.
+    pub(crate) fn reads_data(&self) -> bool {
+        self.expression.reads_data()
+    }
+
     /// Whether the condition has a date or a time, or a pattern that may be part of one.
     pub(crate) fn has_times(&self) -> bool {
         self.expression.has_times()
@@ -490,6 +495,16 @@ impl Expression {
                 {
                     found.push((text.clone(), path.clone()));
                 }
+            }
+        }
+    }
+
+    fn reads_data(&self) -> bool {
+        match self {
+            Self::Any(all) | Self::All(all) => all.iter().any(Self::reads_data),
+            Self::Not(inner) => inner.reads_data(),
+            Self::Has(part) | Self::Matches(part, _) | Self::Compared(part, ..) => {
+                matches!(part, Part::Key | Part::Value | Part::Json { .. })
             }
         }
     }

@@ -5,6 +5,7 @@
 
 mod batch_filter;
 mod condition;
+mod encoded_records;
 mod json_path;
 mod json_reader;
 mod path_pattern;
@@ -12,6 +13,7 @@ mod record_search;
 
 pub use batch_filter::BatchFilter;
 pub use condition::{Condition, Content, InvalidCondition, RecordView, RegexOptions, Undecided};
+pub use encoded_records::{EncodedRecords, WRAPPER_START};
 pub use json_path::{JsonPath, JsonPathError};
 pub use json_reader::read_json;
 pub use path_pattern::PathPattern;

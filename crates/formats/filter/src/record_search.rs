@@ -2,7 +2,7 @@
 //!
 //! A match in a record is also a match in the decompressed bytes of its batch. So a batch in which
 //! a pattern does not match is skipped without decoding its records. This does not work for
-//! patterns with anchors or word boundaries (`^`, `$`, `\b`).
+//! patterns with anchors or word boundaries (`^`, `$`, `\b`), or for records that must be decoded.
 
 use std::sync::OnceLock;
 
@@ -14,6 +14,7 @@ use regex::bytes::Regex;
 use crate::condition::{
     Condition, Content, InvalidCondition, RecordView, RegexOptions, Undecided, may_be_time,
 };
+use crate::encoded_records::EncodedRecords;
 use crate::path_pattern::PathPattern;
 
 /// Regex syntax that may be an anchor or word boundary. A pattern that contains any of these
@@ -31,6 +32,7 @@ pub struct Search {
     conditions: Vec<Condition>,
     value_fields: Vec<(String, PathPattern)>,
     key_fields: Vec<(String, PathPattern)>,
+    encoded: EncodedRecords,
     undecided: OnceLock<Undecided>,
 }
 
@@ -63,7 +65,15 @@ impl Search {
             found
         };
 
+        let texts = || patterns.iter().map(T::as_ref);
+        let encoded = EncodedRecords {
+            schemas: !patterns.is_empty() || conditions.iter().any(Condition::reads_data),
+            times: conditions.iter().any(Condition::has_times) || texts().any(may_be_time),
+            decimals: texts().any(|it| it.contains(char::is_numeric)),
+        };
+
         Ok(Self {
+            encoded,
             value_fields: fields(false),
             key_fields: fields(true),
             undecided: OnceLock::new(),
@@ -110,7 +120,8 @@ impl Search {
             None => return Err("unknown compression codec".to_owned()),
         };
         let mut plain = self.patterns.iter().take(self.plain);
-        Ok(BatchScan { bytes: bytes.len(), may_have: plain.all(|pattern| pattern.is_match(bytes)) })
+        let may_have = plain.all(|pattern| pattern.is_match(bytes)) || self.encoded.has_any(bytes);
+        Ok(BatchScan { bytes: bytes.len(), may_have })
     }
 
     /// Whether the search has a pattern without anchors, which can rule out a whole batch without
@@ -126,13 +137,17 @@ impl Search {
 
     /// Whether a condition or a pattern has a date or a time.
     pub fn has_times(&self) -> bool {
-        self.conditions.iter().any(Condition::has_times)
-            || self.patterns.iter().any(|it| may_be_time(it.as_str()))
+        self.encoded.times
     }
 
-    /// Whether a pattern has a digit, so that it may match a decimal that is stored as bytes.
-    pub fn has_digits(&self) -> bool {
-        self.patterns.iter().any(|it| it.as_str().contains(char::is_numeric))
+    /// The records that this search can decide only after they are decoded.
+    pub fn encoded_records(&self) -> EncodedRecords {
+        self.encoded
+    }
+
+    /// Whether `record` is one of the [`Self::encoded_records`].
+    pub fn needs_decoding(&self, record: &Record) -> bool {
+        self.encoded.has_record(record)
     }
 
     /// The first comparison that could not be decided. Such a record does not match.

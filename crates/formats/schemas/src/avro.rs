@@ -10,12 +10,14 @@ mod json_conversion;
 mod normalize;
 mod parse;
 mod print_schema;
+mod promotion;
 mod resolution;
 mod template;
 mod validate;
 mod value_types;
 
 pub use compatibility::incompatibilities;
+pub use promotion::Promotion;
 pub use resolution::{NewField, WantedFields};
 
 use crate::json::{Json, Object};

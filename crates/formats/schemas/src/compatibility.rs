@@ -100,6 +100,8 @@ pub enum Rule {
     NameMismatch,
     /// Avro: a fixed type has a different size.
     FixedSizeMismatch,
+    /// Avro: a decimal has another precision or scale, or a count is another kind of time.
+    LogicalTypeMismatch,
     /// Avro: the reader's enum lacks some of the writer's symbols.
     MissingEnumSymbols,
     /// Avro: the reader's union has no branch for a writer's type.
@@ -175,6 +177,10 @@ impl Rule {
             }
             Self::NameMismatch => ("NAME_MISMATCH", "keep the name"),
             Self::FixedSizeMismatch => ("FIXED_SIZE_MISMATCH", "keep the size, or use bytes"),
+            Self::LogicalTypeMismatch => (
+                "LOGICAL_TYPE_MISMATCH",
+                "keep the logical type, or add a new field with the new one",
+            ),
             Self::MissingEnumSymbols => {
                 ("MISSING_ENUM_SYMBOLS", "keep the symbols, or give the enum a default")
             }

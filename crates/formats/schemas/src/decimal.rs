@@ -112,20 +112,13 @@ impl DecimalType {
         digits.filter(|_| self.size.is_none_or(|size| size == string.len()))
     }
 
-    /// Checks a string that the encoder will take for bytes, although it may be text. Returns a warning
-    /// if it can be both, as `"12"` and `"N/A"` can. Fails if it is far more likely to be text.
-    pub fn check_string(self, string: &str) -> Result<Option<String>, String> {
+    /// The decimal whose bytes `string` is, if it is also printable text, as `"12"` and `"N/A"` are.
+    /// Fails for printable text that is neither such bytes nor a numeral of this type.
+    pub fn value_of_text(self, string: &str) -> Result<Option<String>, String> {
         if !string.bytes().all(|byte| byte == b' ' || byte.is_ascii_graphic()) {
             return Ok(None);
         }
-        let Some(value) = self.value_of(string) else { return self.encode(string).map(|_| None) };
-
-        // Shorter strings with such signs are often the bytes of ordinary amounts.
-        let is_amount = string.len() > "1.5".len()
-            && string.contains(['.', ','])
-            && parse(&string.replace([' ', '$', ','], "")).is_some();
-        let doubt = format!("the string {string:?} is the bytes of the decimal {value}");
-        if is_amount { Err(format!("{doubt}, and also a numeral")) } else { Ok(Some(doubt)) }
+        self.value_of(string).map_or_else(|| self.encode(string).map(|_| None), |it| Ok(Some(it)))
     }
 }
 

@@ -12,7 +12,7 @@ use std::fmt;
 
 use serde::de::IgnoredAny;
 
-use crate::avro::{NewField, WantedFields};
+use crate::avro::{NewField, Promotion, WantedFields};
 use crate::protobuf::AbsentFields;
 use crate::{Schema, SchemaError, TypeTree, confluent_payload};
 
@@ -186,9 +186,18 @@ impl<'a> Framed<'a> {
         let mut json = TypedJson::default();
         match schema {
             Schema::Avro(writer) => {
-                let value = writer.decode(self.payload)?;
+                let mut value = writer.decode(self.payload)?;
+                let is_promoted = match options.reader {
+                    Some((Schema::Avro(reader), _)) => {
+                        reader.promote(writer, &mut value, Promotion::Text)?
+                    }
+                    _ => false,
+                };
                 json.text = value.to_json_text(|_| None);
-                json.types = writer.types_of(&value);
+                json.types = match is_promoted {
+                    true => writer.value_types(writer.root(), &value),
+                    false => writer.types_of(&value),
+                };
                 if let Some((Schema::Avro(reader), wanted)) = options.reader {
                     json.new_fields = reader.new_fields(writer, value, wanted);
                 }

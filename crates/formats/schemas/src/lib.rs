@@ -8,6 +8,7 @@ pub mod avro;
 pub mod change_event;
 mod compatibility;
 mod confluent_payload;
+mod data_rules;
 pub mod decimal;
 mod framing;
 pub mod json;
@@ -30,11 +31,12 @@ mod unlikely_time;
 
 pub use compatibility::{Direction, Finding, Incompatibility, Level, Policy, Rule, check};
 pub use confluent_payload::message_indexes;
+pub use data_rules::UnexecutedRule;
 pub use framing::{
     DecodeAttempts, DecodeOptions, Framed, FramingError, JsonForm, KEY_SCHEMA_HEADER, SchemaId,
     TypedJson, VALUE_SCHEMA_HEADER, is_json_object,
 };
-pub use logical_type::{LogicalType, TimeUnit};
+pub use logical_type::{LogicalType, TimeUnit, convert_count};
 pub use node::{Node, NodeMut, Readable, TimeValue};
 pub use registry_record::REFERENCES_MAX;
 pub use schema_guid::schema_guid;

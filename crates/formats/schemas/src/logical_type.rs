@@ -24,6 +24,13 @@ pub enum LogicalType {
     LocalTimestamp(TimeUnit),
 }
 
+/// Converts a count of `from_ns` nanoseconds to one of `to_ns`. `None` if that would round or overflow.
+pub fn convert_count(count: i64, from_ns: i64, to_ns: i64) -> Option<i64> {
+    let nanos = i128::from(count) * i128::from(from_ns);
+    let is_exact = nanos.checked_rem(to_ns.into())? == 0;
+    i64::try_from(nanos / i128::from(to_ns)).ok().filter(|_| is_exact)
+}
+
 impl TimeUnit {
     /// Converts a count of this unit to microseconds, rounding down. `None` if that overflows.
     pub fn microseconds(self, count: i64) -> Option<i64> {

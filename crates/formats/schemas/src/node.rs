@@ -242,7 +242,8 @@ impl<'a> Node<'a> {
     /// A copy in which the values in `scope` are readable.
     pub fn to_readable(self, scope: Readable) -> Value {
         let mut value = self.value.clone();
-        rewrite(&mut value, self.types, scope);
+        let types = self.types.with_instants(self.value);
+        rewrite(&mut value, types.as_ref().unwrap_or(self.types), scope);
         value
     }
 }
@@ -256,7 +257,8 @@ impl NodeMut<'_> {
 
     /// Gives the values in `scope` their readable form.
     pub fn make_readable(&mut self, scope: Readable) {
-        *self.types = rewrite(self.value, self.types, scope);
+        let types = self.types.with_instants(self.value).filter(|_| scope != Readable::Decimals);
+        *self.types = rewrite(self.value, types.as_ref().unwrap_or(self.types), scope);
     }
 
     /// Replaces Kafka Connect's wrapper with its payload, and with the fields that transforms have set
@@ -267,6 +269,9 @@ impl NodeMut<'_> {
         }
         if *self.types == TypeTree::Unknown {
             *self.types = TypeTree::of_wrapper(self.value).unwrap_or_default();
+        }
+        if let Some(types) = self.types.with_instants(self.value) {
+            *self.types = types;
         }
 
         let mut payload = self.value["payload"].take();
@@ -319,11 +324,6 @@ fn rewrite(value: &mut Value, types: &TypeTree, scope: Readable) -> TypeTree {
 }
 
 impl TimeValue {
-    /// Whether `count` of the unit of `of` is so unlikely a time that it seems to have another unit.
-    pub fn is_unlikely(of: LogicalType, count: i64) -> bool {
-        crate::UnlikelyTime::check(of, count).is_err()
-    }
-
     /// Parses a time of day, or a date with an optional time. Seconds and the zone are optional.
     pub fn parse(text: &str) -> Option<Self> {
         let (of, text) = match text.as_bytes() {
@@ -348,6 +348,15 @@ impl TimeValue {
 
     /// The time in ISO 8601. `None` if it is outside the years 1 to 9999, or outside a day.
     pub fn text(self) -> Option<String> {
+        let mut text = self.utc_text()?;
+        if matches!(self.of, LogicalType::LocalTimestamp(_)) {
+            text.pop();
+        }
+        Some(text)
+    }
+
+    /// Like [`Self::text`], but a timestamp without a zone also ends in `Z`.
+    pub fn utc_text(self) -> Option<String> {
         let seconds = i64::try_from(self.nanos.div_euclid(SECOND_NS)).ok();
         let time = Timestamp {
             seconds: seconds.filter(|it| TIMESTAMP_SECONDS.contains(it))?,
@@ -381,6 +390,25 @@ mod tests {
             ("2026-01-01T00:30:00Z", Ordering::Less),
         ] {
             assert_eq!(Node::untyped(&value).compare(literal), Some(expected), "{literal}");
+        }
+    }
+
+    #[test]
+    fn a_timestamp_without_a_zone_stays_a_local_time() {
+        for (name, expected) in [
+            ("io.debezium.time.Timestamp", "1970-01-01T00:00:01"),
+            ("org.apache.kafka.connect.data.Timestamp", "1970-01-01T00:00:01Z"),
+        ] {
+            let schema = json!({ "type": "struct", "fields": [{ "field": "a", "name": name }] });
+            let mut value = json!({ "schema": schema, "payload": { "a": 1000 } });
+            let mut types = TypeTree::of_wrapper(&value).expect("a wrapper");
+            let wrapped = Node { value: &value, types: &types }.to_readable(Readable::All);
+            assert_eq!(wrapped["payload"]["a"], expected);
+
+            let mut root = NodeMut { value: &mut value, types: &mut types };
+            root.remove_wrapper();
+            root.make_readable(Readable::All);
+            assert_eq!(value["a"], expected);
         }
     }
 

@@ -190,6 +190,10 @@ impl<Key: Ord> Children<Key> {
         self.listed.values().chain([&self.others]).any(|child| child.has(wanted))
     }
 
+    fn replace_each(&mut self, new: fn(&TypeTree) -> TypeTree) {
+        self.listed.values_mut().chain([&mut self.others]).for_each(|child| *child = new(child));
+    }
+
     fn size(&self) -> usize {
         self.listed.values().chain([&self.others]).map(TypeTree::size).sum()
     }

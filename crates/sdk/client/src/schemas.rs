@@ -18,7 +18,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 pub use keld_schemas::protobuf::AbsentFields;
-use keld_schemas::{Framed, REFERENCES_MAX, Schema, SchemaId, VALIDATE_FORMATS};
+use keld_schemas::{Framed, REFERENCES_MAX, Schema, SchemaId, UnexecutedRule, VALIDATE_FORMATS};
 use keld_types::{Offset, PartitionIndex, TopicName, TopicPartition};
 use serde_json::Value;
 
@@ -92,6 +92,8 @@ pub struct Schemas {
     versions: Versions,
     /// Parsed schemas by ID.
     parsed: BTreeMap<i64, Arc<Schema>>,
+    /// The rule that forbids writing, for the parsed schemas that have one.
+    rules: BTreeMap<i64, UnexecutedRule>,
     /// The config `validateFormats` in the `_schemas` topic.
     validates_formats: bool,
     external: Option<Arc<dyn ExternalRegistry>>,
@@ -114,6 +116,7 @@ impl Schemas {
             next: Offset::ZERO,
             versions: BTreeMap::new(),
             parsed: BTreeMap::new(),
+            rules: BTreeMap::new(),
             validates_formats: true,
             external: client.schema_registry().cloned(),
             external_latest: BTreeMap::new(),
@@ -200,6 +203,7 @@ impl Schemas {
         if let Some(registry) = self.external.clone() {
             let record = self.fetch_with_references(&*registry, id).await?;
             let schema = Arc::new(self.parse(&record)?);
+            self.rules.extend(UnexecutedRule::check(&record).err().map(|rule| (id, rule)));
             self.parsed.insert(id, Arc::clone(&schema));
             return Ok(schema);
         }
@@ -208,8 +212,15 @@ impl Schemas {
         let record = own.find(|(_, value)| is_known(value)).map(|(_, value)| value);
         let record = record.ok_or_else(|| SchemaFault::Value(Self::not_known(id)))?;
         let schema = Arc::new(self.parse(record)?);
+        self.rules.extend(UnexecutedRule::check(record).err().map(|rule| (id, rule)));
         self.parsed.insert(id, Arc::clone(&schema));
         Ok(schema)
+    }
+
+    /// Fails if the schema `id`, which [`schema`](Self::schema) has returned, has a rule that encrypts
+    /// or transforms values. Only a serializer that executes the rule may write with it.
+    pub fn check_writable(&self, id: i64) -> Result<(), UnexecutedRule> {
+        self.rules.get(&id).cloned().map_or(Ok(()), Err)
     }
 
     /// Returns the schema ID of the latest cached version of `subject`, or `None` if there is none.

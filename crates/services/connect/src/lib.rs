@@ -58,6 +58,7 @@ mod source_writer;
 mod sources;
 mod status;
 mod stored_pipe_access;
+mod stored_units;
 mod supervisor;
 mod task_scope;
 mod time_slice;

@@ -10,7 +10,7 @@ use keld_client::{
     Client, ClientError, Consumer, ConsumerConfig, OffsetReset, SchemaFault, Schemas, SharedLog,
 };
 use keld_pipes::{
-    Item, LookupTables, LookupTablesFull, MatchCounts, Payload, Pipe, RegisteredSchema,
+    FirstUnits, Item, LookupTables, LookupTablesFull, MatchCounts, Payload, Pipe, RegisteredSchema,
 };
 use keld_record::{Header, RecordError};
 use keld_transport::timer;
@@ -20,6 +20,7 @@ use tokio::sync::watch;
 
 use crate::pipe_error::PipeError;
 use crate::schema_decoding::{Decoding, RecordDecoder};
+use crate::stored_units::StoredUnits;
 
 /// The poll timeout for the topics that `enrich` transforms read, and the interval at which the
 /// schema of a `convert` transform is refreshed.
@@ -43,6 +44,8 @@ pub(crate) enum LookupError {
     NoTopic(TopicName),
     #[error("subject {0} of `convert` has no schema: run keld schema register {0} FILE")]
     NoSchema(String),
+    #[error("subject {0} of `convert`: {1}")]
+    Rule(String, keld_schemas::UnexecutedRule),
     #[error("{0}: {1}")]
     Damaged(TopicPartition, RecordError),
     #[error(transparent)]
@@ -61,9 +64,10 @@ impl From<LookupError> for PipeError {
             LookupError::Client(error) => error.into(),
             LookupError::Columns(error) => error,
             LookupError::Schema(error) => error.into(),
-            LookupError::NoTopic(_) | LookupError::NoSchema(_) | LookupError::Full(_) => {
-                Self::config(error)
-            }
+            LookupError::NoTopic(_)
+            | LookupError::NoSchema(_)
+            | LookupError::Rule(..)
+            | LookupError::Full(_) => Self::config(error),
             LookupError::Damaged(..) => Self::data(error),
         }
     }
@@ -77,6 +81,7 @@ pub(crate) struct Lookups {
     latest: RwLock<LookupTables>,
     is_read: watch::Sender<bool>,
     matches: Arc<MatchCounts>,
+    first_units: FirstUnits,
 }
 
 /// The ID and partitions of each topic that `enrich` transforms read. A changed ID reveals a
@@ -100,6 +105,7 @@ impl Lookups {
             latest: RwLock::new(pipe.latest()),
             is_read: watch::Sender::new(!is_asked),
             matches: Arc::clone(matches),
+            first_units: FirstUnits::default(),
         }
     }
 
@@ -123,36 +129,43 @@ impl Lookups {
     /// Keeps the lookup tables of the `enrich` transforms and the schema of the `convert` transform
     /// up to date. Returns only on failure.
     pub(crate) async fn keep(&self, client: &Client) -> Result<Infallible, LookupError> {
+        let mut stored = Box::pin(StoredUnits::load(client, &self.pipe, &self.first_units)).await?;
         loop {
-            let LoadedLookups { latest, topics, next, schemas } = read(client, &self.pipe).await?;
+            let LoadedLookups { mut latest, topics, next, schemas } =
+                read(client, &self.pipe).await?;
+            latest.schema = latest.schema.map(|it| it.with_first_units(self.first_units.clone()));
             *self.latest.write() = latest;
             self.is_read.send_replace(true);
             tokio::select! {
                 followed = self.follow(client, &topics, next), if !topics.is_empty() => followed?,
-                Err(reason) = self.follow_subject(client, schemas) => return Err(reason),
+                Err(reason) = self.follow_subject(client, schemas, &mut stored) => return Err(reason),
             }
         }
     }
 
-    /// Polls the Schema Registry for new versions of the `convert` transform's subject. Fails if
+    /// Polls the Schema Registry for new versions of the `convert` transform's subject, and stores
+    /// the units that it has chosen. Fails if
     /// the subject has no schema any more.
     async fn follow_subject(
         &self,
         client: &Client,
         mut schemas: Schemas,
+        stored: &mut StoredUnits,
     ) -> Result<Infallible, LookupError> {
         if self.pipe.subject().is_none() {
             return std::future::pending().await;
         }
         loop {
             timer::sleep(&*client.env().clock, POLL).await;
+            Box::pin(stored.save(client, &self.pipe, &self.first_units)).await?;
             match schemas.catch_up().await {
                 Ok(()) => {}
                 Err(error) if error.is_retriable() => continue,
                 Err(error) => return Err(error.into()),
             }
             let schema = registered(&mut schemas, &self.pipe).await?;
-            self.latest.write().schema = schema;
+            self.latest.write().schema =
+                schema.map(|it| it.with_first_units(self.first_units.clone()));
         }
     }
 
@@ -271,6 +284,8 @@ async fn registered(
     let id = id.and_then(|id| i32::try_from(id).ok());
     let id = id.ok_or_else(|| LookupError::NoSchema(subject.to_owned()))?;
     let schema = schemas.schema(id.into()).await?;
+    let writable = schemas.check_writable(id.into());
+    writable.map_err(|rule| LookupError::Rule(subject.to_owned(), rule))?;
     Ok(Some(RegisteredSchema::new(id, schema)))
 }
 

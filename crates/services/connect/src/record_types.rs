@@ -1,5 +1,6 @@
 //! Finds the types of JSON without a schema: in the headers that a pipe has added, or else in the
 //! columns that one of Keld's sources has stored for the topic, or for the one that it is copied from.
+//! Where those are missing, as on a mirror, an event has the types that the source has put in a header.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -8,7 +9,10 @@ use std::time::Duration;
 
 use keld_client::{Client, ConsumerRecord};
 use keld_pipes::change_event::SnapshotMark;
-use keld_pipes::postgres::{Column, declared_event_types, event_field_names, event_types};
+use keld_pipes::postgres::{
+    COLUMNS_HEADER, Column, declared_event_types, event_field_names, event_types,
+    header_event_types,
+};
 use keld_pipes::{Classes, ConnectorTypes, Item, Payload, Pipe, Transform, TypeHeaders};
 use keld_schemas::TypeTree;
 
@@ -37,6 +41,12 @@ pub struct RecordTypes {
     key_types: BTreeMap<String, TypeTree>,
     /// Whether the reader keeps a copy of a table, and so needs the declarations of its columns.
     pub(crate) is_copy: bool,
+    /// Whether the reader looks the columns of a topic up itself, and needs types only without them.
+    pub(crate) reads_undescribed: bool,
+    /// With `reads_undescribed`, whether each topic lacks stored columns.
+    undescribed: BTreeMap<String, bool>,
+    /// The last [`COLUMNS_HEADER`], and its types.
+    last_header: (Vec<u8>, [TypeTree; 2]),
     /// With `is_copy`, the declared types of the last record, if it is an event in its table's topic.
     pub(crate) declared: TypeTree,
 }
@@ -70,6 +80,9 @@ impl RecordTypes {
             tables: BTreeMap::new(),
             key_types: BTreeMap::new(),
             is_copy: false,
+            reads_undescribed: false,
+            undescribed: BTreeMap::new(),
+            last_header: Default::default(),
             declared: TypeTree::Unknown,
         }
     }
@@ -92,6 +105,8 @@ impl RecordTypes {
         self.headers.read(item);
         self.declared = TypeTree::Unknown;
         let has_header = item.types != TypeTree::Unknown;
+        let reads_columns =
+            reads_columns || (self.reads_undescribed && self.is_undescribed(item).await?);
         if !reads_columns || (has_header && !self.is_copy) {
             return Ok(true);
         }
@@ -136,11 +151,34 @@ impl RecordTypes {
             cached.types = event_types(columns);
             cached.columns = columns.to_vec();
         }
-        [item.key_types, item.types] = cached.types.clone();
+        let header = item.header(COLUMNS_HEADER.as_bytes()).filter(|_| columns.is_empty());
+        let has_columns = header.is_some();
+        if let Some(header) = header.filter(|it| *it != self.last_header.0) {
+            self.last_header = (header.to_vec(), header_event_types(header));
+        }
+        [item.key_types, item.types] =
+            if has_columns { &self.last_header.1 } else { &cached.types }.clone();
         if self.key_types.get(&item.topic) != Some(&item.key_types) {
             self.key_types.insert(item.topic.clone(), item.key_types.clone());
         }
-        Ok(cached.table.as_ref().is_some_and(|it| !columns.is_empty() || !it.has_had_units(&names)))
+        let is_described = |it: &CapturedTable| !columns.is_empty() || !it.has_had_units(&names);
+        Ok(has_columns || cached.table.as_ref().is_some_and(is_described))
+    }
+
+    /// Whether the columns of `item` are only in its header.
+    async fn is_undescribed(&mut self, item: &Item) -> Result<bool, PipeError> {
+        let known = self.undescribed.get(&item.topic).copied();
+        if known == Some(false) || item.header(COLUMNS_HEADER.as_bytes()).is_none() {
+            return Ok(false);
+        }
+        if known.is_some() {
+            return Ok(true);
+        }
+
+        Box::pin(self.sources.refresh_if_allowed(&self.client)).await?;
+        let is_undescribed = self.sources.known(&item.topic).is_none();
+        self.undescribed.insert(item.topic.clone(), is_undescribed);
+        Ok(is_undescribed)
     }
 }
 

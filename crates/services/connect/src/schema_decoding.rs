@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use keld_client::{AbsentFields, Client, ClientError, SchemaFault, Schemas};
-use keld_pipes::postgres::may_be_event;
+use keld_pipes::postgres::{COLUMNS_HEADER, may_be_event};
 use keld_pipes::{Item, LatestSchema, Payload, Pipe, Transform};
 use keld_schemas::avro::{AvroSchema, Field, Kind, Type, WantedFields};
 use keld_schemas::change_event::leading_wrapper_parts;
@@ -15,9 +15,6 @@ use serde::de::IgnoredAny;
 use crate::declared_types::DeclaredTypes;
 use crate::pipe_error::PipeError;
 use crate::record_types::RecordTypes;
-
-const UNKNOWN_COLUMNS: &str = "the column types of change events are unknown, so `convert` cannot \
-    adjust the unit of a time: set logical.types=true on the pipes that have changed them";
 
 const UNKNOWN_FILE_COLUMNS: &str = "the column types of some change events are unknown, so their \
     times are written as counts: set logical.types=true on the pipes that have changed them, or \
@@ -84,6 +81,7 @@ impl RecordDecoder {
     pub(crate) fn new(client: &Client, pipe: &Pipe, decoding: Decoding) -> Self {
         let mut types = RecordTypes::new(client);
         types.is_copy = decoding == Decoding::Columns { is_copy: true };
+        types.reads_undescribed = decoding == Decoding::Rows;
         Self {
             schemas: Schemas::new(client),
             types,
@@ -111,12 +109,12 @@ impl RecordDecoder {
             has_steps || matches!(self.decoding, Decoding::Csv | Decoding::Columns { .. });
         let converts = self.steps.last().is_some_and(|step| step.subject().is_some());
         if !self.types.apply(item, reads_columns).await? {
-            if converts {
-                item.warning = Some(UNKNOWN_COLUMNS);
-            } else if self.writes_files && self.uses_logical_types {
+            item.has_lost_types = true;
+            if !converts && self.writes_files && self.uses_logical_types {
                 item.warning = Some(UNKNOWN_FILE_COLUMNS);
             }
         }
+        item.headers.retain(|(name, _)| name != COLUMNS_HEADER);
 
         // A binary key, such as a long or a UUID, may start like one with a schema. It stays as it is.
         let options = DecodeOptions { absent, ..DecodeOptions::default() };

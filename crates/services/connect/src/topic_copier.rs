@@ -233,6 +233,7 @@ impl TopicCopier<'_> {
         // JSON without a schema gets no header just because `compute` has copied its timestamp.
         if !is_typed
             && item.types.ordinary() == TypeTree::Unknown
+            && !item.types.has(|it| matches!(it, keld_schemas::Leaf::Count(_)))
             && self.job.pipe.lookup_topics().next().is_none()
         {
             item.types = TypeTree::Unknown;

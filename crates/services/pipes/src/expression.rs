@@ -16,7 +16,7 @@ use bigdecimal::{BigDecimal, RoundingMode, ToPrimitive as _, Zero as _};
 use keld_filter::{Condition, JsonPath, PathPattern};
 use keld_schemas::decimal::{self, DIGITS_MAX};
 use keld_schemas::unchanged_toast::UNCHANGED;
-use keld_schemas::{Leaf, Node, TimeValue, TypeTree};
+use keld_schemas::{Leaf, Node, Readable, TimeValue, TypeTree};
 use serde_json::Value;
 
 pub(crate) use self::parser::parse_assignment;
@@ -106,6 +106,7 @@ pub(crate) enum Function {
     Number,
     Round,
     Text,
+    Time,
     Trim,
     Upper,
 }
@@ -395,6 +396,9 @@ impl Expression {
                 let field = scope.field(path)?;
                 return field.types.leaf().filter(|_| *field.value == result.clone().into_json());
             }
+            Self::Call(Function::Time, _) => {
+                return result.unit()?.leaf().time_type().map(Leaf::Count);
+            }
             Self::Call(Function::If, all) => {
                 let holds = all.first()?.evaluate(scope).ok()?.is_true().ok()?;
                 all.get(if holds { 1 } else { 2 })
@@ -402,6 +406,28 @@ impl Expression {
             _ => self.choices().iter().find(|it| it.evaluate(scope).as_ref() == Ok(result)),
         };
         chosen?.origin(result, scope)
+    }
+
+    /// Like [`Self::evaluate`], but a time or bytes from a field become the text that `typed` writes.
+    fn evaluate_as_text(&self, scope: Scope<'_>) -> Result<Scalar, String> {
+        let readable = |node: Node<'_>| match node.to_readable(Readable::All) {
+            Value::String(text) if node.value != UNCHANGED => Some(Scalar::Text(text)),
+            _ => None,
+        };
+        if let Self::Field(path) = self {
+            let field = scope.field(path);
+            let text = field.filter(|it| it.types.leaf().is_some()).and_then(readable);
+            return text.map_or_else(|| Scalar::of_field(field), Ok);
+        }
+
+        let result = self.evaluate(scope)?;
+        if result.unit().is_none() && scope.item.types.is_uniform() {
+            return Ok(result);
+        }
+        let text = self.origin(&result, scope).and_then(|leaf| {
+            readable(Node { value: &result.clone().into_json(), types: &TypeTree::Leaf(leaf) })
+        });
+        Ok(text.unwrap_or(result))
     }
 
     fn evaluate(&self, scope: Scope<'_>) -> Result<Scalar, String> {
@@ -521,7 +547,13 @@ impl Function {
     /// checked the number of arguments.
     fn call(self, arguments: &[Expression], scope: Scope<'_>) -> Result<Scalar, String> {
         let argument = |at: usize| arguments.get(at).map(|it| it.evaluate(scope)).transpose();
-        let mut values = arguments.iter().map(|it| it.evaluate(scope));
+        let takes_text = matches!(
+            self,
+            Self::Concat | Self::Length | Self::Lower | Self::Text | Self::Trim | Self::Upper
+        );
+        let mut values = arguments
+            .iter()
+            .map(|it| if takes_text { it.evaluate_as_text(scope) } else { it.evaluate(scope) });
         let first = values.next().transpose()?.unwrap_or(Scalar::Null);
         let rounded = |places: i64, mode| {
             bounded(first.number()?.with_scale_round(places, mode))
@@ -570,6 +602,17 @@ impl Function {
                 rounded(places.into(), RoundingMode::HalfUp)
             }
             Self::Number => first.number().map(Scalar::Number),
+            // A value that has its own unit keeps it.
+            Self::Time
+                if first.nanos().is_some()
+                    && (first.unit().is_some() || first.number().is_err()) =>
+            {
+                Ok(first)
+            }
+            Self::Time => CountUnit::named(
+                first.number()?,
+                &argument(1)?.map(|it| it.text()).unwrap_or_default(),
+            ),
             Self::Text => Ok(Scalar::Text(first.text())),
             Self::Length => Ok(Scalar::Number((first.text().chars().count() as u64).into())),
             Self::Lower => Ok(Scalar::Text(first.text().to_lowercase())),

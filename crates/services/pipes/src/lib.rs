@@ -93,7 +93,7 @@ pub use pipe_hiding::KeyConflict;
 pub use pipe_history::{PipeHistory, PipeRoute};
 pub use pipe_owner::{OWNER_SETTING, Owner, Ownership, Requester};
 pub use pipe_record::{DecimalMark, Item, LatestSchema, Payload, lossless_text};
-pub use schema_serializer::{RegisteredSchema, StringInput};
+pub use schema_serializer::{FirstUnits, RegisteredSchema, StringInput};
 pub use secret_references::SecretReference;
 pub use stored_pipes::{Change, Counts, PipeUser, Record, State, Status, TOPIC, TopicOrigin};
 pub use table_status::{TableState, TableStatus, TableStatuses};

@@ -513,8 +513,7 @@ impl Pipe {
                 stage: format!("step.{}", index + 1),
                 error: hiding::conceal(&self.steps, index, item, latest, error),
             })?;
-            let of_schema = step.subject().and_then(|_| latest.schema.as_ref()?.warning());
-            if let Some(warning) = item.warning.take().or(of_schema) {
+            if let Some(warning) = item.warning.take() {
                 matches.warn(index, warning);
             }
             let has_missed = std::mem::take(&mut item.has_missed);

@@ -60,6 +60,10 @@ pub struct Item {
     pub is_inspected: bool,
     /// Whether its pipe has `logical.types=true`, so that a sink creates a column for each type.
     pub uses_logical_types: bool,
+    /// Whether this is a change event whose column types are unknown.
+    pub has_lost_types: bool,
+    /// Whether `typed` has written a timestamp without a zone as text.
+    pub has_local_times: bool,
     /// The latest schema of the topic, if the value is older Avro.
     pub latest: Option<LatestSchema>,
     /// A warning for the pipe's status, until it is reported.

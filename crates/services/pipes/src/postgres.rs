@@ -32,7 +32,10 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-pub use self::event_types::{declared_event_types, event_field_names, event_types, may_be_event};
+pub use self::event_types::{
+    COLUMNS_HEADER, columns_header, declared_event_types, event_field_names, event_types,
+    header_event_types, may_be_event,
+};
 pub use self::generated_columns::{GeneratedColumn, GeneratedQuery};
 pub use self::invalid_text::{decode_text, invalid_text};
 pub use self::oversized_rows::oversized_row_error;

@@ -2,6 +2,7 @@
 //! the data.
 
 mod avro_units;
+mod first_units;
 mod json_decimals;
 mod protobuf_bytes;
 
@@ -17,6 +18,7 @@ use serde_json::{Map, Value};
 
 pub use self::avro_units::StringInput;
 use self::avro_units::{UnitConverter, has_doubtful_count};
+pub use self::first_units::FirstUnits;
 use self::protobuf_bytes::BytesConverter;
 use crate::avro_paths::{ITEMS, child_type, fields_of};
 use crate::change_event::is_keld_source;
@@ -33,14 +35,14 @@ pub struct RegisteredSchema {
     pub schema: Arc<Schema>,
     /// The document of a JSON Schema, parsed when the first record needs its types.
     document: OnceLock<Value>,
-    /// The declared types, built when the first CSV row needs them.
+    /// The declared types, built when the first record needs them.
     types: OnceLock<TypeTree>,
     /// Whether this is an Avro schema with a decimal, which also takes numbers and numerals.
     has_decimals: bool,
     /// Whether this is an Avro schema with a date or a time.
     has_times: bool,
     strings: StringInput,
-    warning: OnceLock<String>,
+    first_units: FirstUnits,
 }
 
 impl RegisteredSchema {
@@ -58,7 +60,7 @@ impl RegisteredSchema {
             has_decimals,
             has_times,
             strings: StringInput::Unstated,
-            warning: OnceLock::new(),
+            first_units: FirstUnits::default(),
         }
     }
 
@@ -68,10 +70,10 @@ impl RegisteredSchema {
         Self { strings, ..self }
     }
 
-    /// A warning about the first text that was read as the bytes of a decimal, or the first number
-    /// that seems to have another unit than its field.
-    pub fn warning(&self) -> Option<&str> {
-        self.warning.get().map(String::as_str)
+    /// Continues with the units that earlier values have given the plain number fields.
+    #[must_use]
+    pub fn with_first_units(self, first_units: FirstUnits) -> Self {
+        Self { first_units, ..self }
     }
 
     /// Whether this is an Avro schema.
@@ -140,12 +142,11 @@ impl RegisteredSchema {
 
         if let Schema::Avro(schema) = &*self.schema
             && self.has_times
-            && self.warning().is_none()
+            && !converts_times
             && !item.types.has_leaves()
             && has_doubtful_count(schema, schema.root(), &value)
         {
-            // This only sets the warning. The encoder reports an error.
-            self.prepared(item, true).ok();
+            return self.encode(item, true);
         }
 
         // `write_data` would round long decimals to doubles.
@@ -169,7 +170,10 @@ impl RegisteredSchema {
         let may_differ =
             self.has_decimals || item.types.has_leaves() || self.strings == StringInput::Readable;
         let has_time_cells = self.has_times && item.untyped.is_some();
-        let converts = converts_times || has_time_cells || (may_differ && !has_same_types);
+        let converts = converts_times
+            || item.has_lost_types
+            || has_time_cells
+            || (may_differ && !has_same_types);
         let value = match (item.untyped, &item.value) {
             (Some(mark), Payload::Json(Value::Object(cells))) => Some(self.typed(cells, mark)?),
             (_, Payload::Json(value)) if converts => Some(value.clone()),
@@ -182,14 +186,26 @@ impl RegisteredSchema {
             item.types == TypeTree::Unknown && value.get("source").is_some_and(is_keld_source);
         let types = if is_event { &TypeTree::Plain } else { &item.types };
 
+        let refused = |reason| RecordError::Schema { id: self.id, reason };
+        if !types.is_uniform() {
+            let applied =
+                self.first_units.apply(&mut value, types, self.types(), &mut String::new());
+            applied.map_err(refused)?;
+        }
+
         match &*self.schema {
             Schema::Avro(schema) if converts => {
                 let strings =
                     if item.uses_logical_types { StringInput::Numerals } else { self.strings };
-                let warning = &self.warning;
-                let converter = UnitConverter { schema, strings, warning, converts_times };
-                let converted = converter.convert(schema.root(), "", &mut value, types);
-                converted.map_err(|reason| RecordError::Schema { id: self.id, reason })?;
+                let converter = UnitConverter {
+                    schema,
+                    strings,
+                    checks_counts: self.strings == StringInput::Unstated,
+                    has_lost_types: item.has_lost_types,
+                    has_local_times: item.has_local_times,
+                    converts_times,
+                };
+                converter.convert(schema.root(), "", &mut value, types).map_err(refused)?;
             }
             Schema::Protobuf(schema) if converts => {
                 BytesConverter { schema, converts_times }.convert(&mut value, types, &|root| root);
@@ -205,8 +221,12 @@ impl RegisteredSchema {
         Ok(Some(value))
     }
 
+    fn types(&self) -> &TypeTree {
+        self.types.get_or_init(|| self.schema.types(&[0]))
+    }
+
     fn typed(&self, cells: &Map<String, Value>, mark: DecimalMark) -> Result<Value, RecordError> {
-        let types = self.types.get_or_init(|| self.schema.types(&[0]));
+        let types = self.types();
         let mut fields = Map::new();
         for (name, cell) in cells {
             let value = match cell {

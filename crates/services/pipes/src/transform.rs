@@ -42,7 +42,7 @@ use crate::log_layout::dates::LogZone;
 use crate::lookup_tables::LookupTables;
 use crate::pipe_record::{Item, Payload, within_row};
 use keld_filter::{Condition, JsonPath};
-use keld_schemas::{Node, NodeMut, Readable, TypeTree};
+use keld_schemas::{LogicalType, Node, NodeMut, Readable, TypeTree};
 
 const UNTYPED_TIMESTAMP: &str = "`typed` writes `seconds` and `nanos` without a schema as a \
     timestamp, but they can be a duration: set logical.types=true to leave them unchanged";
@@ -54,6 +54,8 @@ pub struct Transform {
     pub text: String,
     action: Action,
     duties: HidingDuties,
+    /// Whether the transform first removes Kafka Connect's wrapper.
+    unwraps: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -90,7 +92,7 @@ impl Transform {
     pub fn parse(text: &str) -> Result<Self, InvalidTransform> {
         let text = text.trim();
         let action = Self::parse_action(text).map_err(InvalidTransform)?;
-        Ok(Self { text: text.to_owned(), action, duties: HidingDuties::default() })
+        Ok(Self { text: text.to_owned(), action, duties: HidingDuties::default(), unwraps: false })
     }
 
     fn parse_action(text: &str) -> Result<Action, String> {
@@ -226,6 +228,16 @@ impl Transform {
             && parts.any(|it| it.strip_prefix(name).is_some_and(|rest| !rest.starts_with(is_name)))
     }
 
+    /// Whether a path in the transform starts at a field of Kafka Connect's wrapper.
+    fn names_wrapper(&self) -> bool {
+        let is_inner = |before: &str| {
+            !before.ends_with("value")
+                && before.ends_with(|it: char| it.is_alphanumeric() || "_]\"'".contains(it))
+        };
+        let mut starts = self.text.match_indices(".schema").map(|(at, _)| &self.text[..at]);
+        self.has_path_to("payload") || (self.has_path_to("schema") && !starts.all(is_inner))
+    }
+
     /// The path at which `enrich` puts its row.
     pub(crate) fn row_place(&self) -> Option<&JsonPath> {
         if let Action::Enrich { place, .. } = &self.action { Some(place) } else { None }
@@ -316,6 +328,16 @@ impl Transform {
 
     /// The part of [`Self::apply`] that does not depend on the pipe's other transforms.
     fn apply_action(&self, item: &mut Item, latest: &LookupTables) -> Result<bool, RecordError> {
+        if !item.headers.is_empty() && !self.keeps_numbers() {
+            item.headers.retain(|(name, _)| name != crate::postgres::COLUMNS_HEADER);
+        }
+        if self.unwraps && !self.skips(item) {
+            let mut root = item.node_mut()?;
+            if root.value.get("payload").is_some_and(Value::is_object) {
+                root.remove_wrapper();
+            }
+        }
+
         let holds = |when: &Option<Condition>| when.as_ref().map_or(Ok(true), |when| item.is(when));
         match &self.action {
             _ if self.skips(item) => {}
@@ -324,7 +346,11 @@ impl Transform {
                 root.remove_wrapper();
                 let is_guess = latest.readable() == Readable::Declared
                     && root.as_node().has_untyped_timestamp();
+                let has_local_times = root
+                    .types
+                    .has(|it| matches!(it.time_type(), Some(LogicalType::LocalTimestamp(_))));
                 root.make_readable(latest.readable());
+                item.has_local_times |= has_local_times;
                 item.warning = item.warning.or(is_guess.then_some(UNTYPED_TIMESTAMP));
             }
             Action::Parse(parse) => item.has_missed = !parse.apply(item),
@@ -454,6 +480,15 @@ pub(crate) fn steps(settings: &BTreeMap<String, String>) -> Result<Vec<Transform
     if let Some((place, _)) = numbered.iter().rev().skip(1).find(|(_, it)| it.subject().is_some()) {
         let reason = "the output of `convert` is not JSON: make it the last step".to_owned();
         return Err(ConfigError::InvalidSetting { key: format!("step.{place}"), reason });
+    }
+
+    // A wrapper's schema no longer describes a payload whose fields were set or moved. It stays only
+    // for a pipe that addresses it.
+    let names_wrapper = numbered.values().any(Transform::names_wrapper);
+    for step in numbered.values_mut() {
+        step.unwraps = !names_wrapper
+            && (step.moves_fields()
+                || matches!(step.action, Action::Compute(_) | Action::Project(_)));
     }
     Ok(numbered.into_values().collect())
 }

@@ -62,6 +62,8 @@ pub(crate) enum ProtobufJson {
 /// Serializes keys or values with one registered schema.
 #[derive(Clone, Debug)]
 pub(crate) struct Serializer {
+    /// The rule that forbids writing with the schema.
+    rule: Option<keld_schemas::UnexecutedRule>,
     pub(crate) id: i32,
     pub(crate) schema: Arc<Schema>,
 }
@@ -123,8 +125,9 @@ impl SchemaCaches {
 impl SchemaCache {
     /// Returns a serializer for the registered schema with the ID `id`.
     pub(crate) async fn by_id(&self, id: i32) -> Result<Serializer> {
-        let schema = self.schemas.lock().await.try_schema(id.into()).await.map_err(lookup_error)?;
-        Ok(Serializer { id, schema })
+        let mut schemas = self.schemas.lock().await;
+        let schema = schemas.try_schema(id.into()).await.map_err(lookup_error)?;
+        Ok(Serializer { id, schema, rule: schemas.check_writable(id.into()).err() })
     }
 
     /// Returns a serializer for the schema registered as `version` of `subject`.
@@ -289,6 +292,9 @@ impl Serializer {
 
     /// Converts JSON to the wire format: a zero byte, the schema ID and the payload.
     pub(crate) fn serialize(&self, data: &RawValue) -> Result<Bytes> {
+        if let Some(rule) = &self.rule {
+            return Err(invalid_schema(rule.to_string()));
+        }
         let json = Json::parse(data.get()).map_err(|error| mismatch(self.id, &error))?;
         let mut payload =
             self.schema.write_data(&json).map_err(|error| mismatch(self.id, &error))?;

@@ -108,7 +108,7 @@ export const write = (visit, topic, record, templates = {}) => {
         ...ownValue,
         headers: headers.value.split('\n').filter((text) => text.trim()).map(headerOf),
       };
-      const said = ({ offset, partition, warning }) => `Produced to partition ${partition} at offset ${count(offset)}${warning ? `. Warning: ${warning}` : ''}`;
+      const said = ({ offset, partition }) => `Produced to partition ${partition} at offset ${count(offset)}`;
       await visit.change('record', { topic, record: sent, by_schema: bySchema, key_by_schema: keyBySchema }, said);
     },
   });

@@ -13,7 +13,7 @@ pub use self::columns::{COLUMNS_MAX, Column, InvalidColumn};
 pub use self::export::{Export, ExportChunk, ExportSummary, InvalidSpan, OffsetSpan};
 pub use self::export_format::{ExportFormat, UnknownFormat};
 pub use self::masking::may_alter_cluster;
-pub use self::pagination::{Encoding, Records, sample_encoding};
+pub use self::pagination::{Records, newest_have_schema};
 pub use self::query::{RecordChunk, RecordQuery, detached};
 pub use self::tail::Tail;
 pub use self::write::{SchemaEncoding, WrittenRecord, template, write_record};

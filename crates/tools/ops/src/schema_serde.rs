@@ -1,19 +1,23 @@
 //! Converts between text and values that are prefixed with a schema ID.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use keld_client::{AbsentFields, Client, ConsumerRecord};
+use keld_client::{AbsentFields, Client, ConsumerRecord, SchemaFault, SchemaLookupError};
 use keld_config::decode_text;
 use keld_connect::RecordTypes;
 use keld_pipes::{Item, Payload, RecordError, RegisteredSchema, StringInput};
 pub use keld_schemas::SchemalessFormat;
 use keld_schemas::json::Json;
-use keld_schemas::{DecodeOptions, Readable, Schema, TypeTree};
+use keld_schemas::{DecodeOptions, Framed, Readable, Schema, SchemaId, TypeTree};
 
 use crate::command_error::Failure;
 use crate::search::{Search, make_readable};
 use crate::text_formatting::shell_quote;
+
+/// The most schema IDs that are remembered as unavailable. Binary data can start like any ID.
+const UNAVAILABLE_MAX: usize = 10_000;
 
 /// How record values are encoded and decoded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -69,6 +73,8 @@ pub struct Schemas {
     types: RecordTypes,
     /// The Avro schema of the last value that was encoded.
     writer: Option<RegisteredSchema>,
+    /// The schemas that are unknown or denied, with the error. Each lookup would cost a request.
+    unavailable: BTreeMap<SchemaId, String>,
 }
 
 /// A key or a value that was decoded with its schema.
@@ -80,7 +86,7 @@ pub(crate) struct Decoded {
 }
 
 /// Whether a pipe has stored the types of `record` in a header.
-pub(crate) fn has_type_header(record: &ConsumerRecord) -> bool {
+fn has_type_header(record: &ConsumerRecord) -> bool {
     record
         .headers
         .iter()
@@ -101,6 +107,7 @@ impl Schemas {
             cache: keld_client::Schemas::new(client),
             types: RecordTypes::new(client),
             writer: None,
+            unavailable: BTreeMap::new(),
         })
     }
 
@@ -166,9 +173,13 @@ impl Schemas {
         let mut all_types = self.recorded_types(record, needs_times).await?;
         let [key_types, value_types] = &mut all_types;
         let [key_header, value_header] = schema_headers(record);
-        for (data, header, format, search, types) in [
-            (&mut record.key, key_header, key_format, None, key_types),
-            (&mut record.value, value_header, value_format, search, value_types),
+        let readers = search
+            .map(Search::reads_fields)
+            .unwrap_or_default()
+            .map(|is_read| search.filter(|_| is_read));
+        for (data, header, format, search, reader, types) in [
+            (&mut record.key, key_header, key_format, None, readers[0], key_types),
+            (&mut record.value, value_header, value_format, search, readers[1], value_types),
         ] {
             let Some(data) = data.as_mut().filter(|_| format != ValueFormat::Raw) else { continue };
             let is_typed = format.scope().is_some();
@@ -188,6 +199,12 @@ impl Schemas {
                 }
             };
 
+            if let (Err(failure), Some(reader)) = (&decoded, reader)
+                && (matches!(format, ValueFormat::Schemaless(_))
+                    || Framed::detect(data, header.as_deref()).is_ok())
+            {
+                reader.note_undecodable(data, failure.message());
+            }
             match decoded {
                 Ok((text, found)) => (*data, *types) = (text.into(), found),
                 Err(Failure::Failed { .. }) if is_typed || format == ValueFormat::Auto => {}
@@ -209,6 +226,35 @@ impl Schemas {
         keld_client::Schemas::id_of(data)
     }
 
+    /// Fails if `data` names a schema that is unknown or denied.
+    async fn check_available(&mut self, data: &[u8], header: Option<&[u8]>) -> Result<(), Failure> {
+        let framed = Framed::split(data, header).ok();
+        let Some(Framed { id, .. }) = framed.filter(|_| !Framed::has_fallback_prefix(data, header))
+        else {
+            return Ok(());
+        };
+        if let Some(reason) = self.unavailable.get(&id) {
+            return Err(Failure::failed(reason));
+        }
+
+        let found = match self.cache.try_numeric_id(id).await {
+            Ok(number) => self.cache.try_schema(number.into()).await,
+            Err(error) => Err(error),
+        };
+        let reason = match found {
+            Ok(_) => return Ok(()),
+            Err(SchemaLookupError::Denied(reason)) => reason,
+            Err(error) if error.to_string() == format!("schema {id} is not known") => {
+                error.to_string()
+            }
+            Err(error) => return Err(SchemaFault::from(error).into()),
+        };
+        if self.unavailable.len() < UNAVAILABLE_MAX {
+            self.unavailable.insert(id, reason.clone());
+        }
+        Err(Failure::failed(reason))
+    }
+
     /// Decodes a key or a value with the schema that `header` or else its prefix names. If it
     /// `is_tested`, it gets Protobuf's zero values.
     pub(crate) async fn decode(
@@ -217,6 +263,7 @@ impl Schemas {
         header: Option<&[u8]>,
         is_tested: bool,
     ) -> Result<Decoded, Failure> {
+        self.check_available(value, header).await?;
         let absent = if is_tested { AbsentFields::Defaults } else { AbsentFields::Omitted };
         let options = DecodeOptions { absent, ..DecodeOptions::default() };
         let (json, _, id) = self.cache.decode_typed(value, header, options, None).await?;
@@ -236,6 +283,7 @@ impl Schemas {
         if fields.is_empty() {
             return self.decode(value, header, true).await;
         }
+        self.check_available(value, header).await?;
         let (json, id) =
             self.cache.decode_for_condition(value, header, topic, &fields.join(" ")).await?;
         Ok(Decoded { id, text: json.text, types: json.types })
@@ -265,6 +313,9 @@ impl Schemas {
         };
 
         let schema = self.cache.schema(id).await?;
+        self.cache
+            .check_writable(id)
+            .map_err(|rule| Failure::failed(format!("{subject}: {rule}")))?;
         let id = i32::try_from(id).unwrap_or_default();
         let mut bytes = vec![0];
         bytes.extend_from_slice(&id.to_be_bytes());
@@ -302,10 +353,5 @@ impl Schemas {
             }
         }
         Ok(bytes.into())
-    }
-
-    /// A warning about an ambiguous value that [`Self::written`] has encoded.
-    pub fn warning(&self) -> Option<&str> {
-        self.writer.as_ref()?.warning()
     }
 }

@@ -3,11 +3,13 @@
 mod batch_filtering;
 mod scan;
 
+use std::sync::OnceLock;
 use std::sync::atomic::AtomicU32;
 
 use bytes::Bytes;
 use keld_client::ConsumerRecord;
-use keld_filter::{PathPattern, RegexOptions};
+pub(crate) use keld_filter::WRAPPER_START;
+use keld_filter::{EncodedRecords, PathPattern, RegexOptions};
 use keld_record::Record;
 use keld_schemas::{NodeMut, Readable, TypeTree};
 use keld_wire::{FetchFilter, Str};
@@ -16,19 +18,20 @@ pub use self::batch_filtering::ScanResult;
 pub use self::scan::{ScannedFetch, scan_range};
 use crate::command_error::Failure;
 
-/// The first bytes that Kafka Connect's `JsonConverter` writes with `schemas.enable=true`.
-pub(crate) const WRAPPER_START: &[u8] = b"{\"schema\"";
-
 /// A record filter. A record must match every pattern and condition.
 #[derive(Debug, Default)]
 pub struct Search {
-    tests: keld_filter::Search,
+    tests: Box<keld_filter::Search>,
     /// The record filter in the form that is sent with fetch requests, so that brokers can apply
     /// it.
     sought: Option<FetchFilter>,
     /// The number of fetches still to send without the record filter, after a broker has ignored
     /// that filter. At 0, the filter is sent again.
     untold: AtomicU32,
+    /// Whether a scan also returns the records that the caller must decode and test.
+    returns_encoded: bool,
+    /// Why the first record whose fields are tested could not be decoded.
+    undecodable: OnceLock<String>,
 }
 
 impl Search {
@@ -47,7 +50,30 @@ impl Search {
         let words = |texts: &[String]| texts.iter().map(|text| Str::from(text.as_str())).collect();
         let sought =
             FetchFilter { patterns: words(patterns), conditions: words(conditions), ignore_case };
-        Ok(Some(Self { tests, sought: Some(sought), untold: AtomicU32::new(0) }))
+        Ok(Some(Self { tests: tests.into(), sought: Some(sought), ..Self::default() }))
+    }
+
+    /// Makes a scan also return each record that [needs decoding](Self::needs_decoding), untested.
+    #[must_use]
+    pub fn returning_encoded(self) -> Self {
+        Self { returns_encoded: true, ..self }
+    }
+
+    /// Whether the stored bytes of `record` do not show whether it matches.
+    pub fn needs_decoding(&self, record: &ConsumerRecord) -> bool {
+        is_one_of(self.tests.encoded_records(), record)
+    }
+
+    /// Notes that a condition cannot read the fields of `data`, unless it is JSON already.
+    pub(crate) fn note_undecodable(&self, data: &[u8], reason: &str) {
+        if self.undecodable.get().is_none() && !keld_schemas::is_json_object(data) {
+            self.undecodable.get_or_init(|| reason.to_owned());
+        }
+    }
+
+    /// Whether a condition refers to a field of the key, and whether one refers to one of the value.
+    pub(crate) fn reads_fields(&self) -> [bool; 2] {
+        [self.reads_key_fields(), self.reads_value_fields()]
     }
 
     /// Whether any condition of this record filter refers to a JSON field of the record value.
@@ -104,17 +130,29 @@ impl Search {
         self.tests.has_times()
     }
 
-    /// Whether a pattern may match a decimal that is stored as bytes.
-    pub(crate) fn has_digits(&self) -> bool {
-        self.tests.has_digits()
-    }
-
-    /// Fails if a record was left out, because a comparison with it could not be decided.
+    /// Fails if a record was left out, because it could not be decoded or compared.
     pub fn check_decided(&self) -> Result<(), Failure> {
+        if let Some(reason) = self.undecodable.get() {
+            return Err(Failure::failed(format!(
+                "--where cannot read the fields of some records: {reason}"
+            ))
+            .with_hint("make their schema readable, or search their bytes with --grep"));
+        }
+
         let undecided =
             |error| Err(Failure::failed(format!("some records could not be tested: {error}")));
         self.tests.undecided().map_or(Ok(()), undecided)
     }
+}
+
+/// Whether `record` has a schema, or types that its JSON does not show.
+pub fn is_encoded(record: &ConsumerRecord) -> bool {
+    is_one_of(EncodedRecords::ALL, record)
+}
+
+fn is_one_of(kinds: EncodedRecords, record: &ConsumerRecord) -> bool {
+    let names = record.headers.iter().map(|header| &*header.key);
+    kinds.has(record.key.as_deref(), record.value.as_deref(), names)
 }
 
 fn bare(record: &ConsumerRecord) -> Record {

@@ -1,6 +1,10 @@
 //! Avro reader/writer compatibility, following Apache Avro's `SchemaCompatibility`.
+//!
+//! Unlike that class, it also compares logical types, as the specification requires for decimals.
 
-use super::{AvroSchema, Enum, Field, Kind, Record, TypeId};
+use super::promotion::count_type;
+use super::{AvroSchema, Enum, Field, Kind, Record, Type, TypeId};
+use crate::LogicalType;
 use crate::compatibility::{Incompatibility, Rule};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -75,9 +79,14 @@ impl<'a> Comparison<'a> {
             (Kind::Union(_), Kind::Union(branches)) => {
                 let mut found = Vec::new();
                 for branch in branches {
-                    if !self.compare(reader, *branch, path).is_empty() {
-                        found.push(self.missing_branch(*branch, path));
-                    }
+                    found.extend(self.compare(reader, *branch, path).into_iter().take(1).map(
+                        |it| match it.rule {
+                            Rule::LogicalTypeMismatch => {
+                                Incompatibility { path: path.to_owned(), ..it }
+                            }
+                            _ => self.missing_branch(*branch, path),
+                        },
+                    ));
                 }
                 found
             }
@@ -89,6 +98,17 @@ impl<'a> Comparison<'a> {
                 let by_name = self.branches_by_name(reader, branches);
                 let name = old.named().map_or("", |named| named.name.name.as_str());
                 let mut candidates = by_name.get(name).into_iter().flatten();
+
+                // A reader takes the branch of the writer's own type, even if another would fit.
+                let schema = self.reader;
+                let own = candidates.clone().find(|it| schema.get(**it).kind.word() == old.word());
+                let written = self.writer.get(writer);
+                if let Some(found) =
+                    own.and_then(|it| logical_types(schema.get(*it), written, path))
+                {
+                    return vec![found];
+                }
+
                 let is_read =
                     candidates.any(|branch| self.compare(*branch, writer, path).is_empty());
                 if is_read { Vec::new() } else { vec![self.missing_branch(writer, path)] }
@@ -113,9 +133,14 @@ impl<'a> Comparison<'a> {
                     );
                     found.push(Incompatibility::new(Rule::FixedSizeMismatch, path, reason));
                 }
+                found.extend(logical_types(self.reader.get(reader), self.writer.get(writer), path));
                 found
             }
-            (new, old) if is_read_as(old, new) => Vec::new(),
+            (new, old) if is_read_as(old, new) => Vec::from_iter(logical_types(
+                self.reader.get(reader),
+                self.writer.get(writer),
+                path,
+            )),
             (new, old) => {
                 let reason =
                     format!("the reader expects {} but the writer has {}", new.word(), old.word());
@@ -205,6 +230,21 @@ fn names(reader: &Kind, writer: &Kind, path: &str) -> Vec<Incompatibility> {
     }
 }
 
+/// Returns an incompatibility if two decimals differ, or if two counts are different kinds of time.
+/// The specification has no rule for a time's unit, so a changed unit is compatible.
+fn logical_types(reader: &Type, writer: &Type, path: &str) -> Option<Incompatibility> {
+    let describe = |of: &Type| match (of.decimal(), count_type(of)) {
+        (Some(it), _) => Some(format!("decimal({}, {})", it.precision.unwrap_or(0), it.scale)),
+        (_, Some(LogicalType::Date)) => Some("a date".to_owned()),
+        (_, Some(LogicalType::Time(_))) => Some("a time of day or a duration".to_owned()),
+        (_, Some(_)) => Some("a timestamp".to_owned()),
+        (None, None) => None,
+    };
+    let (new, old) = describe(reader).zip(describe(writer)).filter(|(new, old)| new != old)?;
+    let reason = format!("the reader expects {new} but the writer has {old}");
+    Some(Incompatibility::new(Rule::LogicalTypeMismatch, path, reason))
+}
+
 fn symbols(reader: &Enum, writer: &Enum, path: &str) -> Vec<Incompatibility> {
     if reader.default.is_some() {
         return Vec::new();
@@ -236,4 +276,39 @@ fn is_read_as(written: &Kind, expected: &Kind) -> bool {
             | (Kind::Double, Kind::Double)
             | (Kind::Bytes | Kind::String, Kind::Bytes | Kind::String)
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn decimals_match_only_with_equal_precision_and_scale() {
+        let decimal = |precision: u8, scale: u8| {
+            format!(
+                r#"{{"type":"bytes","logicalType":"decimal","precision":{precision},"scale":{scale}}}"#
+            )
+        };
+        let time = |of: &str, name: &str| format!(r#"{{"type":"{of}","logicalType":"{name}"}}"#);
+        let union = |of: String| format!(r#"["null","string",{of}]"#);
+        let millis = time("long", "timestamp-millis");
+        for (writer, reader, is_compatible) in [
+            (decimal(9, 2), decimal(9, 2), true),
+            (decimal(9, 2), decimal(9, 4), false),
+            (decimal(9, 2), decimal(12, 2), false),
+            (decimal(9, 2), union(decimal(9, 4)), false),
+            (union(decimal(9, 2)), union(decimal(9, 4)), false),
+            (r#""bytes""#.to_owned(), decimal(9, 2), true),
+            (r#""long""#.to_owned(), millis.clone(), true),
+            (millis.clone(), time("long", "timestamp-micros"), true),
+            (time("int", "date"), millis.clone(), false),
+            (time("long", "time-micros"), millis, false),
+        ] {
+            let parse = |text: &str| AvroSchema::parse(text, &[], true).expect(text);
+            let found = incompatibilities(&parse(&reader), &parse(&writer));
+            let rules: Vec<Rule> = found.iter().map(|it| it.rule).collect();
+            let expected = if is_compatible { &[][..] } else { &[Rule::LogicalTypeMismatch] };
+            assert_eq!(rules, expected, "{writer} as {reader}");
+        }
+    }
 }

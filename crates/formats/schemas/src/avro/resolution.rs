@@ -194,9 +194,7 @@ impl<'a> Resolution<'a> {
             return Some(());
         }
 
-        let is_alias =
-            |it: &Field| field.aliases.contains(&it.name) || it.aliases.contains(&field.name);
-        let alias = (self.wanted)(field).then(|| pairs().find(|(_, it)| is_alias(it)))?;
+        let alias = (self.wanted)(field).then(|| pairs().find(|(_, it)| is_alias(it, field)))?;
         let mut budget = DEFAULT_VALUES_MAX;
         let mut value = match alias {
             Some((index, _)) => fields.get(index)?.1.clone(),
@@ -218,8 +216,13 @@ impl<'a> Resolution<'a> {
     }
 }
 
+/// Whether one field has the other's name among its aliases.
+pub(super) fn is_alias(written: &Field, read: &Field) -> bool {
+    read.aliases.contains(&written.name) || written.aliases.contains(&read.name)
+}
+
 /// A view's reader is older than later records, so the aliases of both sides count.
-fn is_same_record(written: &Named, read: &Named) -> bool {
+pub(super) fn is_same_record(written: &Named, read: &Named) -> bool {
     let has_name = |of: &Named, other: &Named| {
         of.aliases.iter().chain([&of.name]).any(|name| name.name == other.name.name)
     };

@@ -200,13 +200,17 @@ impl AvroSchema {
 
     /// The recursion follows `value`, whose depth the decoder has bounded. A null and a default have
     /// the type of a union's first branch other than `null`.
-    pub(super) fn value_types(&self, id: TypeId, value: &TypedValue<'_>) -> TypeTree {
+    pub(crate) fn value_types(&self, id: TypeId, value: &TypedValue<'_>) -> TypeTree {
         let mut branches = self.branches(&id).iter().map(|it| self.get(*it));
         let branch = match value {
             TypedValue::Union(branch, _) => branches.nth(branch.index),
             _ => branches.find(|it| !matches!(it.kind, Kind::Null)),
         };
         if let Some(leaf) = branch.and_then(Type::leaf) {
+            // Bytes that were promoted to a string no longer have the writer's declaration.
+            if matches!(value.without_union(), TypedValue::Text(_)) {
+                return TypeTree::declared(DataType::Other, Origin::Transform, None);
+            }
             return TypeTree::Leaf(leaf);
         }
 

@@ -1,11 +1,16 @@
 //! Builds the [`TypeTree`] of a Kafka Connect schema.
 
+use std::sync::Arc;
+
 use serde_json::Value;
 
 use super::{BinaryForm, DataType, Detail, Leaf, Origin, RecordField, TypeTree, Zone};
-use crate::LogicalType::{Date, LocalTimestamp, Time};
+use crate::LogicalType::{Date, LocalTimestamp, Time, Timestamp};
 use crate::TimeUnit::{Micros, Millis, Nanos};
 use crate::change_event::leading_wrapper_parts;
+
+/// The encoding of Kafka Connect's `Timestamp`, and of Debezium's.
+const UNSTATED: Leaf = Leaf::Count(LocalTimestamp(Millis));
 
 impl Leaf {
     /// The encoding of a name such as `io.debezium.time.MicroTime`, in a format whose bytes have `form`.
@@ -49,6 +54,24 @@ impl TypeTree {
         Some(Self::object([("payload", Self::of_connect(schema, Detail::Encodings))], &Self::Plain))
     }
 
+    /// These types with Kafka Connect's `Timestamp` as an instant, if `value` has a wrapper with one.
+    /// Only Debezium uses that type for a time without a zone.
+    pub(crate) fn with_instants(&self, value: &Value) -> Option<Self> {
+        let (schema, _) = leading_wrapper_parts(value)?;
+        (self.has(|it| it == UNSTATED) && !has_debezium_type(schema)).then(|| self.as_instants())
+    }
+
+    fn as_instants(&self) -> Self {
+        let mut types = self.clone();
+        match types.encoding_mut() {
+            Self::Leaf(leaf) if *leaf == UNSTATED => *leaf = Leaf::Count(Timestamp(Millis)),
+            Self::Object(fields) => Arc::make_mut(fields).replace_each(Self::as_instants),
+            Self::Array(items) => Arc::make_mut(items).replace_each(Self::as_instants),
+            _ => {}
+        }
+        types
+    }
+
     /// The types of a Kafka Connect schema. The JSON parser's depth limit bounds the recursion.
     pub fn of_connect(schema: &Value, detail: Detail) -> Self {
         let is_declared = detail == Detail::Declarations;
@@ -76,6 +99,15 @@ impl TypeTree {
             _ => connect_struct(schema, detail),
         }
     }
+}
+
+/// The JSON parser's depth limit bounds the recursion.
+fn has_debezium_type(schema: &Value) -> bool {
+    let fields = schema["fields"].as_array().into_iter().flatten();
+    let mut children =
+        fields.chain(["items", "values"].into_iter().filter_map(|it| schema.get(it)));
+    schema["name"].as_str().is_some_and(|it| it.starts_with("io.debezium."))
+        || children.any(has_debezium_type)
 }
 
 fn connect_struct(schema: &Value, detail: Detail) -> TypeTree {

@@ -11,10 +11,13 @@ use super::BadData;
 use keld_config::{Edition, Secret, SslOptions};
 use keld_env::Env;
 use keld_env::os::OsRuntime;
+use keld_schemas::avro::Promotion;
 use keld_schemas::decimal;
 use keld_schemas::json::Json;
 use keld_schemas::protobuf::AbsentFields;
-use keld_schemas::{Format, Framed, JsonForm, Schema, SchemaId, TypedValue, VALIDATE_FORMATS};
+use keld_schemas::{
+    Format, Framed, JsonForm, Schema, SchemaId, TypedValue, UnexecutedRule, VALIDATE_FORMATS,
+};
 use keld_transport::https::{Endpoint, HttpResponse, Request};
 use keld_types::percent_encode;
 use parking_lot::Mutex;
@@ -226,17 +229,20 @@ impl Registered {
         let id = framed.id;
         let parse = || Schema::parse_stored(self.format, &self.text, &[]).ok();
         let is_own = self.own.get().is_some_and(|(own, _)| id == SchemaId::Id(*own));
-        let reader =
-            (resolves && !is_own).then(|| self.reader.get_or_init(parse).as_ref()).flatten();
+        let reader = (!is_own).then(|| self.reader.get_or_init(parse).as_ref()).flatten();
+        let promotion = if self.has_numerals { Promotion::Times } else { Promotion::Decimals };
 
         let text = match &*self.known(id)? {
             // Parsing finds invalid JSON, which means that a header is stale.
             schema @ Schema::Json(_) => schema.read_data(framed.payload).map(|it| it.to_text()),
-            Schema::Avro(writer) => writer.decode(framed.payload).map(|mut value| {
+            Schema::Avro(writer) => writer.decode(framed.payload).and_then(|mut value| {
                 if let Some(Schema::Avro(reader)) = reader {
-                    reader.resolve(writer, &mut value);
+                    reader.promote(writer, &mut value, promotion)?;
+                    if resolves {
+                        reader.resolve(writer, &mut value);
+                    }
                 }
-                value.to_json_text(if self.has_numerals { numeral } else { |_| None })
+                Ok(value.to_json_text(if self.has_numerals { numeral } else { |_| None }))
             }),
             schema if resolves => {
                 let json = framed.to_resolved_json(schema, reader);
@@ -286,13 +292,13 @@ impl Registered {
         let id = answer["id"].as_i64().and_then(|id| i32::try_from(id).ok());
         let id = id.ok_or_else(|| refused("the response has no schema ID".to_owned()))?;
 
-        // A writer that may register but not read schemas keeps the default.
-        let ignores_formats = *format == Format::Json
-            && text.contains("\"format\"")
-            && matches!(
-                self.ask("GET", &format!("/schemas/ids/{id}"), &Value::Null),
-                Ok(Ok(found)) if found[VALIDATE_FORMATS] == false
-            );
+        // The registry adds the subject's rules to a schema. A writer that may register but not read
+        // schemas sees only the response.
+        let found = self.ask("GET", &format!("/schemas/ids/{id}"), &Value::Null);
+        let found = found.ok().and_then(Result::ok).unwrap_or(answer);
+        UnexecutedRule::check(&found)
+            .map_err(|error| BadData::transient(format_args!("{subject}: {error}")))?;
+        let ignores_formats = found[VALIDATE_FORMATS] == false;
         Ok((id, Arc::new(schema.with_format_assertions(!ignores_formats))))
     }
 

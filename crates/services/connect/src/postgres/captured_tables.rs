@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use keld_client::{Client, ClientError};
 use keld_pipes::mysql::TableDefinition;
-use keld_pipes::postgres::{Column, event_types};
-use keld_pipes::{Item, Pipe};
+use keld_pipes::postgres::{COLUMNS_HEADER, Column, columns_header, event_types};
+use keld_pipes::{Item, Payload, Pipe};
 use keld_types::TopicName;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -327,22 +327,30 @@ pub(crate) struct ResyncResponse {
     pub(crate) after: i64,
 }
 
-/// Gives the records of a source their column types, if a transform of its `pipe` needs them.
-/// `tables` are by topic.
+/// Gives the records of a source their column types: in a header, and for the transforms of its
+/// `pipe`. `tables` are by topic.
 pub(crate) fn note_columns(
     pipe: &Pipe,
     tables: &BTreeMap<String, CapturedTable>,
     items: &mut [Item],
 ) {
-    if pipe.steps.is_empty() {
-        return;
-    }
-
     let mut known = BTreeMap::new();
     for item in items {
-        if let Some((topic, table)) = tables.get_key_value(&item.topic) {
-            let types = known.entry(topic).or_insert_with(|| event_types(&table.columns));
+        let Some((topic, table)) = tables.get_key_value(&item.topic) else { continue };
+        let (types, header) = known.entry(topic).or_insert_with(|| {
+            let types = (!pipe.steps.is_empty()).then(|| event_types(&table.columns));
+            (types, columns_header(&table.columns).filter(|_| pipe.uses_logical_types))
+        });
+        if let Some(types) = types {
             [item.key_types, item.types] = types.clone();
+        }
+
+        // An event from before the newest list of columns may have had other types.
+        if header.is_some()
+            && item.value != Payload::Nothing
+            && (table.earlier.is_empty() || item.timestamp_ms >= table.since_ms)
+        {
+            item.headers.push((COLUMNS_HEADER.into(), header.clone()));
         }
     }
 }

@@ -15,7 +15,7 @@
 use bigdecimal::{BigDecimal, Zero as _};
 use keld_filter::{Condition, JsonPath, PathPattern};
 
-use super::{Assignment, Expression, Function, Operator, Scalar, decimal};
+use super::{Assignment, CountUnit, Expression, Function, Operator, Scalar, decimal};
 use crate::did_you_mean::did_you_mean;
 
 /// The maximum length in bytes of a `compute` transform's `.FIELD = EXPRESSION` text.
@@ -51,7 +51,7 @@ const COMPARISON: usize = 2;
 const MATCHES: [&str; 3] = ["=~", "!~", "~"];
 
 /// Each function with its minimum and maximum number of arguments.
-const FUNCTIONS: [(&str, Function, usize, usize); 15] = [
+const FUNCTIONS: [(&str, Function, usize, usize); 16] = [
     ("abs", Function::Abs, 1, 1),
     ("ceil", Function::Ceil, 1, 1),
     ("coalesce", Function::Coalesce, 1, usize::MAX),
@@ -65,6 +65,7 @@ const FUNCTIONS: [(&str, Function, usize, usize); 15] = [
     ("number", Function::Number, 1, 1),
     ("round", Function::Round, 1, 2),
     ("text", Function::Text, 1, 1),
+    ("time", Function::Time, 2, 2),
     ("trim", Function::Trim, 1, 1),
     ("upper", Function::Upper, 1, 1),
 ];
@@ -342,6 +343,13 @@ impl<'a> Parser<'a> {
             let count = if min == max { min.to_string() } else { format!("{min} or {max}") };
             let noun = if max == 1 { "argument" } else { "arguments" };
             return Err(format!("{name} takes {count} {noun}, not {}", arguments.len()));
+        }
+        if function == Function::Time {
+            let unit = match arguments.last() {
+                Some(Expression::Literal(Scalar::Text(unit))) => unit.as_str(),
+                _ => "",
+            };
+            CountUnit::named(BigDecimal::zero(), unit)?;
         }
         Ok(Expression::Call(function, arguments))
     }

@@ -3,7 +3,7 @@
 
 use std::cmp::Ordering;
 
-use bigdecimal::{BigDecimal, ToPrimitive as _};
+use bigdecimal::{BigDecimal, RoundingMode, ToPrimitive as _};
 use keld_schemas::{Leaf, LogicalType, TimeUnit};
 
 use super::{Operator, Scalar};
@@ -13,10 +13,6 @@ const SECOND_NS: i64 = 1_000_000_000;
 /// The units in which programs count time. A count of any other is an intermediate result.
 const USUAL_UNITS_NS: [i64; 7] =
     [1, 1000, 1_000_000, SECOND_NS, 60 * SECOND_NS, 3600 * SECOND_NS, 86_400 * SECOND_NS];
-
-/// A number of at least 20 years counts from the epoch if it is added to a duration, or if it is
-/// subtracted from a time and exceeds the result.
-const EPOCH_COUNT_NS_MIN: i64 = 20 * 365 * 86_400 * SECOND_NS;
 
 /// The meaning of a number that is a date or a time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -44,6 +40,26 @@ impl CountUnit {
         nanos: 1_000_000,
         kind: CountKind::Time,
     };
+
+    /// The result of `time(count, name)`. Seconds become microseconds, because schemas and databases
+    /// have no such unit.
+    pub(super) fn named(count: BigDecimal, name: &str) -> Result<Scalar, String> {
+        let (unit, count) = match name {
+            "s" => {
+                let micros = count * BigDecimal::from(1_000_000);
+                (TimeUnit::Micros, micros.with_scale_round(0, RoundingMode::HalfEven))
+            }
+            "ms" => (TimeUnit::Millis, count),
+            "us" => (TimeUnit::Micros, count),
+            "ns" => (TimeUnit::Nanos, count),
+            _ => return Err("the unit of time must be 's', 'ms', 'us' or 'ns'".to_owned()),
+        };
+        let whole = count.to_i64().filter(|_| count.is_integer());
+        let whole = whole.ok_or("time needs a whole number of at most 64 bits: use round()")?;
+
+        let of = LogicalType::Timestamp(unit);
+        Ok(Scalar::Time(whole.into(), Self { of, nanos: of.unit_ns(), kind: CountKind::Time }))
+    }
 
     pub(super) fn of_leaf(leaf: Leaf) -> Option<Self> {
         let (count, kind) = match leaf {
@@ -104,20 +120,8 @@ impl CountUnit {
                     Ordering::Equal => Some(Self { kind: CountKind::Difference, ..one }),
                 }
             }
-            (Operator::Subtract, Some(unit), None) => {
-                let count = right.number()?;
-                let is_instant =
-                    unit.counts_from_epoch(&count) && count.double() > left.number()?;
-                Some(Self {
-                    kind: if is_instant { CountKind::Difference } else { unit.kind },
-                    ..unit
-                })
-            }
-            (Operator::Add, Some(unit), None) | (Operator::Add, None, Some(unit)) => {
-                let plain = if left.unit().is_some() { right } else { left };
-                let is_instant = unit.is_duration() && unit.counts_from_epoch(&plain.number()?);
-                (!is_instant).then_some(unit)
-            }
+            (Operator::Add | Operator::Subtract, Some(unit), None)
+            | (Operator::Add, None, Some(unit)) => Some(unit),
             (_, Some(unit), _) | (_, _, Some(unit)) if unit.is_duration() => None,
             (Operator::Multiply, Some(unit), None) => unit.finer(&right.number()?),
             (Operator::Multiply, None, Some(unit)) => unit.finer(&left.number()?),
@@ -126,10 +130,6 @@ impl CountUnit {
             }
             _ => None,
         })
-    }
-
-    fn counts_from_epoch(self, count: &BigDecimal) -> bool {
-        count.to_i64().is_some_and(|it| it >= EPOCH_COUNT_NS_MIN / self.nanos)
     }
 
     fn finer(self, factor: &BigDecimal) -> Option<Self> {

@@ -4,14 +4,19 @@ use std::borrow::Cow;
 use std::fmt;
 use std::sync::LazyLock;
 
-use keld_schemas::TypeTree;
+use bytes::Bytes;
 use keld_schemas::change_event::is_keld_version;
 use keld_schemas::json::ROOT_CAPACITY;
+use keld_schemas::{Leaf, TypeTree};
 use memchr::memmem::Finder;
 use serde::Deserialize;
 use serde::de::{Deserializer, IgnoredAny, MapAccess, Visitor};
 
 use super::Column;
+
+/// The header with the encodings of an event's row, for readers that cannot look its columns up. It is
+/// the same for all events of a table, so unlike `__keld.types` it costs the source no work for each.
+pub const COLUMNS_HEADER: &str = "__keld.columns";
 
 /// Finds the start of `source.version` in a change event of Keld's sources.
 static KELD_VERSION: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new("\"keld-"));
@@ -85,6 +90,21 @@ pub fn event_types(columns: &[Column]) -> [TypeTree; 2] {
     let key = row_types(columns.iter().filter(|it| it.is_key)).encodings();
     let row = row_types(columns.iter()).encodings();
     [key, TypeTree::object([("before", row.clone()), ("after", row)], &TypeTree::Plain)]
+}
+
+/// The header [`COLUMNS_HEADER`] for the events of a table with `columns`. `None` if none has a unit.
+pub fn columns_header(columns: &[Column]) -> Option<Bytes> {
+    let row = row_types(columns.iter());
+    let has_unit = |leaf: Leaf| leaf.unit().is_some() || matches!(leaf, Leaf::DurationCount(_));
+    row.has(has_unit).then(|| row.to_json().to_string().into())
+}
+
+/// Like [`event_types`], for an event with the header [`COLUMNS_HEADER`].
+pub fn header_event_types(header: &[u8]) -> [TypeTree; 2] {
+    let row = TypeTree::from_json(&serde_json::from_slice(header).unwrap_or_default());
+    let value =
+        TypeTree::object([("before", row.clone()), ("after", row.clone())], &TypeTree::Plain);
+    [row, value]
 }
 
 /// The declared types of the new row in the events of a table with `columns`.

@@ -1,31 +1,28 @@
 //! Gives the decimals, times and bytes of a value the scale, the unit and the form of an Avro schema.
 
-mod doubts;
-
-use std::sync::OnceLock;
+mod ambiguities;
 
 use keld_schemas::avro::{AvroSchema, Kind, Type, TypeId};
 use keld_schemas::decimal::{self, DecimalType};
 use keld_schemas::json::Json;
-use keld_schemas::{Leaf, LogicalType, Node, TimeValue, TypeTree};
+use keld_schemas::{BinaryForm, Leaf, LogicalType, Node, TimeValue, TypeTree};
 use keld_types::base64;
 use serde_json::{Map, Value};
 
-pub(super) use self::doubts::has_doubtful_count;
-use self::doubts::{competing_counts, holds};
+pub(super) use self::ambiguities::has_doubtful_count;
+use self::ambiguities::{ambiguity, check_time_of_day, check_unscaled, competing_counts, holds};
 
 /// The meaning of a string without a type in an Avro decimal or in bytes. `"19.99"` is a numeral, and
 /// also the five bytes of 2114127281.21.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum StringInput {
-    /// Like `Printed`, for `convert`.
+    /// Like `AvroJson`, for `convert` with `logical.types=false`.
     Unstated,
     /// A decimal is a numeral, and other bytes have one character each.
     Numerals,
-    /// The input may be printed plain JSON, in which many small decimals look like `"12"`. Those are
-    /// bytes, with a warning. A numeral with a point is refused.
+    /// Like `AvroJson`, for input that a person may have typed, so longer text is refused too.
     Printed,
-    /// Avro's JSON encoding: a string is bytes. One that can be both causes a warning.
+    /// Avro's JSON encoding: a string is bytes. One that is also a numeral is refused.
     AvroJson,
     /// A numeral is its number, and bytes are in Base64.
     Readable,
@@ -38,7 +35,14 @@ type Converted<'s> = Result<Option<(&'s Type, Value)>, String>;
 pub(super) struct UnitConverter<'a> {
     pub(super) schema: &'a AvroSchema,
     pub(super) strings: StringInput,
-    pub(super) warning: &'a OnceLock<String>,
+    /// Whether a count without a unit must be a likely time. Input to `keld produce` is written for
+    /// its schema, so it has that unit.
+    pub(super) checks_counts: bool,
+    /// Whether the value is a change event whose counts have units that are unknown here.
+    pub(super) has_lost_types: bool,
+    /// Whether `typed` has written timestamps without a zone, which a timestamp in UTC then takes as it
+    /// takes their counts.
+    pub(super) has_local_times: bool,
     /// Whether a time is also read from ISO 8601 and from Protobuf's `Timestamp`.
     pub(super) converts_times: bool,
 }
@@ -92,7 +96,8 @@ impl UnitConverter<'_> {
                     if fields.keys().all(|key| record.fields.iter().any(|it| it.name == *key)) =>
                 {
                     if is_union && !types.has_leaves() {
-                        self.check_record(all_branches, *id, name, fields);
+                        self.check_record(all_branches, *id, fields)
+                            .map_err(|reason| format!("field {name}: {reason}"))?;
                     }
                     return record.fields.iter().try_for_each(|field| {
                         let value = fields.get_mut(&field.name);
@@ -147,27 +152,31 @@ impl UnitConverter<'_> {
 
         let time = match (value, types.encoding()) {
             (_, TypeTree::Leaf(Leaf::AssignedCount(_))) => None,
-            (Value::String(text), _) if self.converts_times && to_text.is_none() => {
-                parse_time(text, branches)
-            }
+            (Value::String(text), _) if self.converts_times && to_text.is_none() => parse_time(
+                text,
+                branches,
+                self.has_local_times && *types.encoding() == TypeTree::Plain,
+            ),
             (Value::Object(_), TypeTree::Plain) => Node::untyped(value).time(),
             _ => node.time().or(node.duration()),
         };
         if let Some(time) = time {
             if let Some((to, count)) = in_unit(branches, time, value)? {
-                self.check_time_of_day(to, name, &count);
+                check_time_of_day(to, &count)?;
                 return Ok(Some((to, count)));
             }
         } else if let Some(count) = value.as_i64()
             && let Some(to) = branches.iter().find(|it| holds(it, count))
         {
-            self.check_count(to, name, count);
-            // A schema's plain integer belongs in a plain branch.
-            if let Some((first, other)) = competing_counts(branches.iter().copied(), count)
-                && (*types.encoding() == TypeTree::Unknown || first.leaf().is_some())
-            {
-                self.report_ambiguity(name, first, other);
+            if let Some((first, other)) = competing_counts(branches.iter().copied(), count) {
+                // A schema's plain integer belongs in a plain branch.
+                let plain = [first, other].into_iter().find(|it| it.leaf().is_none());
+                let plain = plain.filter(|_| *types.encoding() == TypeTree::Plain);
+                return plain
+                    .map(|to| Some((to, value.clone())))
+                    .ok_or_else(|| ambiguity(first, other));
             }
+            self.check_count(to, name, count)?;
         }
 
         if let Some((to, text)) = find(is_uuid_string).zip(node.uuid()) {
@@ -184,10 +193,23 @@ impl UnitConverter<'_> {
         let is_untyped = *types.encoding() == TypeTree::Unknown;
         let is_readable = is_untyped && self.strings == StringInput::Readable;
         match (node.bytes(), value, to_decimal) {
-            // A string keeps the characters or the Base64.
+            // Avro promotes bytes to the string that they encode.
+            (Some(bytes), ..)
+                if to_bytes.is_none()
+                    && types.leaf() == Some(Leaf::Bytes(BinaryForm::Latin1))
+                    && let Some(to) = to_text =>
+            {
+                let text = String::from_utf8(bytes).map_err(|_| {
+                    format!(
+                        "the bytes are not UTF-8: for Base64, add `compute .{name} = text(.{name})`"
+                    )
+                });
+                Ok(Some((to, text?.into())))
+            }
+            // A string keeps the Base64.
             (Some(bytes), ..) => {
                 if let (None, None, Some(to)) = (to_bytes, to_text, to_decimal) {
-                    self.check_unscaled(to, name, &bytes)?;
+                    check_unscaled(to, &bytes)?;
                 }
                 let bytes = characters(&bytes);
                 let is_needed = bytes != *value && to_text.is_none();
@@ -215,7 +237,17 @@ impl UnitConverter<'_> {
             (_, Value::String(text), Some(to)) => {
                 let mut earlier = branches.iter().take_while(|it| !std::ptr::eq(**it, to));
                 if !earlier.any(|it| matches!(it.kind, Kind::String)) {
-                    self.check_string(to, name, text)?;
+                    self.check_string(to, text)?;
+                    let takes = |it: &Type| !matches!(it.kind, Kind::Fixed(_, size) if size != text.chars().count());
+                    let mut decimals =
+                        branches.iter().filter(|it| it.decimal().is_some() && takes(it));
+                    let scale = |it: &Type| it.decimal().map(|of| of.scale);
+                    if let Some(first) = decimals.next()
+                        && decimal::parse(text).is_none()
+                        && let Some(other) = decimals.find(|it| scale(it) != scale(first))
+                    {
+                        return Err(ambiguity(first, other));
+                    }
                 }
                 Ok(None)
             }
@@ -250,14 +282,14 @@ fn branch_name(branch: &Type) -> String {
     branch.kind.named().map_or_else(|| branch.kind.word().into(), |it| it.name.full())
 }
 
-/// Parses ISO 8601. A timestamp needs a zone, unless it is for a local timestamp among `branches`.
-fn parse_time(text: &str, branches: &[&Type]) -> Option<TimeValue> {
+/// Parses ISO 8601. A timestamp needs a zone, unless it `may_be_local` or `branches` have a local one.
+fn parse_time(text: &str, branches: &[&Type], may_be_local: bool) -> Option<TimeValue> {
     let time = TimeValue::parse(text)?;
     let has_zone = text.get("2026-01-02".len()..).is_some_and(|it| it.contains(['Z', '+', '-']));
     let is_local =
         |it: &&Type| matches!(it.leaf(), Some(Leaf::Count(LogicalType::LocalTimestamp(_))));
     let is_timestamp = matches!(time.of, LogicalType::Timestamp(_));
-    (!is_timestamp || has_zone || branches.iter().any(is_local)).then_some(time)
+    (!is_timestamp || has_zone || may_be_local || branches.iter().any(is_local)).then_some(time)
 }
 
 /// Debezium's record for the number `digits`.
@@ -388,7 +420,10 @@ mod tests {
         let from = json!({ "type": "long", "logicalType": "timestamp-millis" });
         let to = json!({ "type": "int", "logicalType": "time-millis" });
         let after = |step: &str| converted(&from, json!(1_777_593_600_123_i64), &[step], &to);
-        assert_eq!(after("compute .a = .a - 1777593600000"), Ok(json!(123)));
+        assert_eq!(after("compute .a = .a - time(1777593600000, 'ms')"), Ok(json!(123)));
+        assert!(
+            after("compute .a = .a - 1777593600000").expect_err("a time").contains("time of day")
+        );
         let mixed = after("compute .a = .a * 1000 + (.a - (.a - 5))");
         assert!(mixed.expect_err("two units").contains("multiply the second by 1000"));
     }

@@ -34,8 +34,8 @@ fn plain(schema: &Schema, data: &[u8]) -> Value {
 /// A record with the field `a`, as a pipe has decoded it.
 fn decoded(schema: &Arc<Schema>, a: Value) -> Item {
     let item = Item::new(json!({ "a": a }), 0);
-    let writer = RegisteredSchema::new(1, Arc::clone(schema)).with_strings(StringInput::AvroJson);
-    let data = writer.serialize(&item).expect("valid");
+    let payload = schema.write_data(&Json::parse(&item.text()).expect("JSON")).expect("valid");
+    let data = [&[0, 0, 0, 0, 1][..], &payload].concat();
     let framed = Framed::split(&data, None).expect("a prefix");
     Item {
         types: framed.to_typed_json(schema, DecodeOptions::default()).expect("valid").types,
@@ -230,17 +230,91 @@ fn a_function_that_returns_a_field_keeps_its_type() {
 }
 
 #[test]
-fn an_untyped_count_in_another_unit_causes_a_warning() {
-    let seconds = 1_767_225_600_i64;
-    for (count, warns) in
-        [(0, false), (seconds, true), (seconds * 1000, false), (seconds * 1_000_000, true)]
-    {
-        let writer = RegisteredSchema::new(1, timestamp("millis"));
-        for count in [0, count] {
-            writer.serialize(&Item::new(json!({ "a": count }), 0)).expect("written");
-        }
-        assert_eq!(writer.warning().is_some(), warns, "{count}");
+fn an_untyped_count_in_another_unit_fails_until_its_unit_is_named() {
+    let (seconds, to) = (1_767_225_600_i64, timestamp("millis"));
+    for (count, unit) in [(seconds, "s"), (seconds * 1_000_000, "us")] {
+        let item = untyped(&count.to_string());
+        let step = format!("compute .a = time(.a, '{unit}')");
+        let error = written(&item, &to).expect_err(unit).to_string();
+        assert!(error.contains(&step), "{error}");
+        assert_eq!(converted(item, &[&step], no_rows(), &to), seconds * 1000);
     }
+    for count in [0, seconds * 1000] {
+        assert_eq!(written(&untyped(&count.to_string()), &to).expect("likely"), count);
+    }
+}
+
+#[test]
+fn a_plain_number_keeps_the_unit_of_its_first_time() {
+    let json = r#"{"properties":{"a":{"type":["null","integer"]}}}"#;
+    let json = Schema::parse(Format::Json, json, &[]).expect("a schema").into();
+    for to in [avro(&json!("long")), protobuf("int32"), json] {
+        let units = FirstUnits::default();
+        let write = |unit: &str, count: i64| {
+            let writer = RegisteredSchema::new(2, Arc::clone(&to)).with_first_units(units.clone());
+            let data = writer.serialize(&decoded(&timestamp(unit), count.into()))?;
+            Ok::<_, RecordError>(plain(&to, &data)["a"].take())
+        };
+
+        assert_eq!(write("millis", 7).expect("first"), 7);
+        assert_eq!(write("micros", 8000).expect("exact"), 8);
+        assert!(write("micros", 8001).expect_err("rounded").to_string().contains("another unit"));
+    }
+}
+
+#[test]
+fn a_result_is_the_same_with_and_without_typed() {
+    let local = avro(&json!({ "type": "long", "logicalType": "local-timestamp-millis" }));
+    let text = avro(&json!("string"));
+    for (from, value, step, to, expected) in [
+        (
+            &timestamp("millis"),
+            json!(1000),
+            "concat('@', .a)",
+            &text,
+            json!("@1970-01-01T00:00:01Z"),
+        ),
+        (&local, json!(1000), "text(coalesce(.b, .a))", &text, json!("1970-01-01T00:00:01")),
+        (&local, json!(1000), ".a", &timestamp("micros"), json!(1_000_000)),
+        (&avro(&json!("bytes")), json!("abcd"), "text(.a)", &text, json!("YWJjZA==")),
+    ] {
+        let step = format!("compute .a = {step}");
+        for steps in [&[&*step][..], &["typed", &step]] {
+            assert_eq!(
+                converted(decoded(from, value.clone()), steps, no_rows(), to),
+                expected,
+                "{steps:?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn steps_change_the_payload_of_a_wrapper_unless_they_name_the_wrapper() {
+    let record = json!({ "schema": { "type": "struct", "fields": [] }, "payload": { "a": 1 } });
+    for (step, expected) in [
+        ("compute .b = coalesce(.source.schema, .a)", json!({ "a": 1, "b": 1 })),
+        ("rename .a .b", json!({ "b": 1 })),
+        ("project .a", json!({ "a": 1 })),
+        ("project .payload", json!({ "payload": { "a": 1 } })),
+        ("project .schema.type", json!({ "schema": { "type": "struct" } })),
+    ] {
+        let settings = [("step.1".to_owned(), step.to_owned())].into();
+        let mut item = Item::new(record.clone(), 0);
+        for step in crate::transform::steps(&settings).expect(step) {
+            step.apply(&mut item, &no_rows()).expect("applied");
+        }
+        assert_eq!(*item.json().expect("JSON"), expected, "{step}");
+    }
+}
+
+#[test]
+fn avro_bytes_become_the_string_that_they_encode() {
+    let write = |bytes: &str| {
+        written(&decoded(&avro(&json!("bytes")), bytes.into()), &avro(&json!("string")))
+    };
+    assert_eq!(write("\u{c3}\u{a9}").expect("UTF-8"), "é");
+    assert!(write("\u{ff}").expect_err("binary").to_string().contains("not UTF-8"));
 }
 
 #[test]
@@ -274,7 +348,7 @@ fn a_duration_keeps_its_unit() {
             ("timestamp + .a / 1000", &timestamp("micros"), 2000),
             (".a + 1000", &millis, 3),
             (".a + .a", &nanos, 4_000_000),
-            (".a + 1767225600000000", &timestamp("micros"), 1_767_225_600_002_000_i64),
+            (".a + time(1767225600, 's')", &timestamp("micros"), 1_767_225_600_002_000_i64),
             ("if(.a = '0.002s' and .a < '00:01', .a, 0)", &millis, 2),
         ] {
             let step = format!("compute .a = {expression}");
@@ -287,11 +361,10 @@ fn a_duration_keeps_its_unit() {
     }
 }
 
-/// Writes the field `a` of `item` with the schema `to`. Returns its plain form and the warning.
-fn written(item: &Item, to: &Arc<Schema>) -> Result<(Value, String), RecordError> {
-    let writer = RegisteredSchema::new(2, Arc::clone(to));
-    let data = writer.serialize(item)?;
-    Ok((plain(to, &data)["a"].take(), writer.warning().unwrap_or_default().to_owned()))
+/// Writes the field `a` of `item` with the schema `to`. Returns its plain form.
+fn written(item: &Item, to: &Arc<Schema>) -> Result<Value, RecordError> {
+    let data = RegisteredSchema::new(2, Arc::clone(to)).serialize(item)?;
+    Ok(plain(to, &data)["a"].take())
 }
 
 fn untyped(a: &str) -> Item {
@@ -299,7 +372,7 @@ fn untyped(a: &str) -> Item {
 }
 
 #[test]
-fn a_value_that_fits_two_meanings_of_a_union_causes_a_warning() {
+fn a_value_that_fits_two_meanings_of_a_union_fails() {
     let times = avro(&json!([
         { "type": "int", "logicalType": "date" },
         { "type": "long", "logicalType": "timestamp-millis" },
@@ -321,9 +394,9 @@ fn a_value_that_fits_two_meanings_of_a_union_causes_a_warning() {
         (&amounts, r#"{"Weight":{"value":"\u0003è"}}"#, ""),
         (&same_amounts, r#"{"value":"\u0003è"}"#, ""),
     ] {
-        let (_, warning) = written(&untyped(value), to).expect(value);
-        assert!(warning.ends_with(remedy), "{value}: {warning}");
-        assert_eq!(warning.is_empty(), remedy.is_empty(), "{value}: {warning}");
+        let error = written(&untyped(value), to).err().map(|it| it.to_string()).unwrap_or_default();
+        assert!(error.ends_with(remedy), "{value}: {error}");
+        assert_eq!(error.is_empty(), remedy.is_empty(), "{value}: {error}");
     }
 }
 
@@ -332,7 +405,7 @@ fn a_number_that_a_double_would_round_takes_the_decimal_branch() {
     let decimal = json!({ "type": "bytes", "logicalType": "decimal", "precision": 30, "scale": 2 });
     let to = avro(&json!(["double", decimal]));
     for (value, branch) in [("12345678901234567890.12", "bytes"), ("19.99", "double")] {
-        let (found, _) = written(&untyped(value), &to).expect(value);
+        let found = written(&untyped(value), &to).expect(value);
         assert!(found.get(branch).is_some(), "{value}: {found}");
     }
 }
@@ -346,26 +419,24 @@ fn other_values_do_not_become_the_bytes_of_a_decimal() {
     let bytes = |text: &str| decoded(&avro(&json!("bytes")), text.into());
     let error = written(&bytes("sixteen letters."), &decimal(2)).expect_err("too long");
     assert!(error.to_string().contains("the bytes are not a decimal"), "{error}");
-    let (_, warning) = written(&bytes("\u{3}è"), &decimal(2)).expect("fits");
-    assert!(warning.contains("stored as the decimal 10.00"), "{warning}");
+    assert!(written(&bytes("\u{3}è"), &decimal(2)).is_ok());
 }
 
 #[test]
 fn a_fixed_uuid_becomes_the_text_of_a_uuid() {
     let from = avro(&json!({ "type": "fixed", "name": "U", "size": 16, "logicalType": "uuid" }));
     let to = avro(&json!({ "type": "string", "logicalType": "uuid" }));
-    let (found, _) = written(&decoded(&from, "\u{ab}".repeat(16).into()), &to).expect("valid");
+    let found = written(&decoded(&from, "\u{ab}".repeat(16).into()), &to).expect("valid");
     assert_eq!(found, "abababab-abab-abab-abab-abababababab");
 }
 
 #[test]
-fn a_duration_outside_a_day_is_a_doubtful_time_of_day() {
+fn a_duration_outside_a_day_is_not_a_time_of_day() {
     let from = avro(&json!({ "type": "long", "connect.name": "io.debezium.time.MicroDuration" }));
     let to = avro(&json!({ "type": "int", "logicalType": "time-millis" }));
-    for (count, is_doubtful) in [(1_500_000, false), (-1_500_000, true), (90_000_000_000_i64, true)]
+    for (count, expected) in
+        [(1_500_000, Some(1500)), (-1_500_000, None), (90_000_000_000_i64, None)]
     {
-        let (found, warning) = written(&decoded(&from, count.into()), &to).expect("valid");
-        assert_eq!(found, count / 1000);
-        assert_eq!(warning.contains("outside a day"), is_doubtful, "{warning}");
+        assert_eq!(written(&decoded(&from, count.into()), &to).ok(), expected.map(Value::from));
     }
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use keld_client::{Client, SchemaFault, Schemas};
 use keld_record::{Header, Record};
+use keld_schemas::avro::Promotion;
 use keld_schemas::change_event::{self, SNAPSHOT_HEADER};
 use keld_schemas::json::Json;
 use keld_schemas::protobuf::AbsentFields;
@@ -305,6 +306,7 @@ impl WireValue<'_> {
             (Schema::Json(_), _) => return Ok(None),
             (Schema::Avro(writer), Some(Schema::Avro(reader))) => {
                 let mut value = writer.decode(self.payload).map_err(mismatch)?;
+                reader.promote(writer, &mut value, Promotion::TimesOfDay).map_err(mismatch)?;
                 reader.resolve(writer, &mut value);
                 value
             }

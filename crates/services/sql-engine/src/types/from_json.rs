@@ -165,7 +165,7 @@ fn typed(json: &[u8], leaf: Leaf) -> Option<ColumnType> {
     match declared {
         _ if value.is_null() => Some(declared),
         ColumnType::Bytes => node.bytes().map(|_| ColumnType::Bytes),
-        ColumnType::Date | ColumnType::Timestamp => Some(string(&node.time()?.text()?)),
+        ColumnType::Date | ColumnType::Timestamp => Some(string(&node.time()?.utc_text()?)),
         ColumnType::Decimal(_, scale) => {
             let digits = match leaf {
                 // `value` has only the digits of a double.

@@ -1,6 +1,6 @@
 //! Registers the schema of a view's values, as the user.
 
-use keld_client::{Client, RegistryRequest};
+use keld_client::{Client, RegistryRequest, Schemas};
 use keld_registry::RegistryClient;
 use keld_sql_engine::definitions::OutputFormat;
 use keld_sql_engine::{ErrorKind, Result};
@@ -30,5 +30,12 @@ pub(super) async fn register(
     let response = RegistryClient::new(client).send(request).await;
     let response = response.map_err(|error| failed(error.to_string()))?;
     let id = response["id"].as_i64().and_then(|id| i32::try_from(id).ok());
-    id.ok_or_else(|| failed("the response has no schema ID".to_owned()))
+    let id = id.ok_or_else(|| failed("the response has no schema ID".to_owned()))?;
+
+    // The registry adds the subject's rules to the schema.
+    let mut schemas = Schemas::new(client);
+    schemas.schema(id.into()).await.map_err(|error| failed(error.to_string()))?;
+    let refused = |error| ErrorKind::Unsupported.error(format!("subject {subject}: {error}"));
+    schemas.check_writable(id.into()).map_err(refused)?;
+    Ok(id)
 }

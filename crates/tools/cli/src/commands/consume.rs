@@ -19,22 +19,20 @@ use keld_client::{
 };
 use keld_config::Properties;
 use keld_env::Env;
-use keld_types::{ErrorCode, GroupId, IsolationLevel, Offset, TopicName, TopicPartition};
+use keld_types::{ErrorCode, GroupId, IsolationLevel, Offset, TopicPartition};
 
 use self::topic_patterns::TopicPatterns;
 use super::default_flags::{ReadableArgs, SkipUnavailableArgs};
 use super::{Connect, Topics, value_enums};
 use keld_kafka_tools::scripts::{apply_settings, isolation_level, new_consumer};
 use keld_ops::command_error::{Failure, Outcome};
-use keld_ops::gaps::Gaps;
 use keld_ops::json_record::{self, Binary};
 use keld_ops::kcat_format::Format;
 use keld_ops::open_transactions::OpenTransactions;
 use keld_ops::partial_results::check_complete_read;
-use keld_ops::records::{Encoding, sample_encoding};
 use keld_ops::remote_waits::RemoteWaits;
 use keld_ops::schema_serde::{Schemas, ValueFormat};
-use keld_ops::search::Search;
+use keld_ops::search::{Search, is_encoded};
 use keld_ops::shutdown_signal::Stop;
 use keld_ops::start_positions::{Start, at_time, offsets, partitions, position};
 use keld_ops::text_formatting::{grouped_plural, shell_arguments, shell_quote};
@@ -339,18 +337,11 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, mut verb: Consume) -
         verb.value_format.is_none() && search.as_ref().is_some_and(Search::reads_value_fields);
     let needs_keys =
         verb.key_format.is_none() && search.as_ref().is_some_and(Search::reads_key_fields);
-    let needs_times = verb.readable.is_on() || search.as_ref().is_some_and(Search::has_times);
-    let mut gaps = Gaps::default();
-    // Decoding rules out the faster scan of raw batches, which only a bounded search uses.
-    if (needs_values || needs_keys)
-        && (!range.is_ending || has_schemas(&client, &topics, needs_times, &mut gaps).await?)
-    {
-        verb.value_format = verb.value_format.or(needs_values.then_some(ValueFormat::Auto));
-        verb.key_format = verb.key_format.or(needs_keys.then_some(ValueFormat::Auto));
-    }
-    let greps_decoded = !verb.grep.is_empty()
-        && verb.value_format.is_none()
-        && has_encoded_text(terminal, &client, &topics, search.as_ref()).await;
+    let greps_decoded = !verb.grep.is_empty() && verb.value_format.is_none();
+    let has_format =
+        [verb.key_format, verb.value_format].iter().flatten().any(|it| *it != ValueFormat::Raw);
+    verb.value_format = verb.value_format.or(needs_values.then_some(ValueFormat::Auto));
+    verb.key_format = verb.key_format.or(needs_keys.then_some(ValueFormat::Auto));
     let mut consumer = new_consumer(&client, config, &settings)?;
     let mut patterns = patterns.filter(|_| !range.is_ending);
     if let Some(patterns) = patterns.take_if(|_| verb.group.is_some()) {
@@ -367,6 +358,7 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, mut verb: Consume) -
     let searched_format = if greps_decoded { ValueFormat::Auto } else { verb.value_format() };
     let schemas = Schemas::new(&client, searched_format)
         .or_else(|| Schemas::new(&client, verb.key_format.unwrap_or_default()));
+    let search = search.map(|it| if schemas.is_some() { it.returning_encoded() } else { it });
     let mut stop = Stop::on_signals(env)?;
     let scan = ScanTotals {
         is_reported: search.is_some(),
@@ -385,14 +377,16 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, mut verb: Consume) -
         is_ending: range.is_ending,
         ends,
         schemas,
+        has_format,
+        has_noted_encoding: false,
         search: search.map(Arc::new),
         scan,
         progress,
         waits: RemoteWaits::new(&admin),
         patterns,
     };
-    // With a schema, filters apply to the decoded value, so raw batches cannot be scanned.
-    let is_scan = reading.search.is_some() && range.is_ending && reading.schemas.is_none();
+    // With a format, filters apply to the decoded value, so raw batches cannot be scanned.
+    let is_scan = reading.search.is_some() && range.is_ending && !has_format;
     let work = async {
         match verb.last {
             Some(count) => reading.read_latest(count).await,
@@ -426,57 +420,7 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, mut verb: Consume) -
         terminal.error(format!("note: {description}"));
     }
     closed?;
-    decided.and(gaps.outcome())
-}
-
-/// Whether any of `topics` holds records in the Schema Registry wire format, judged by a sample of
-/// its newest records.
-async fn has_schemas(
-    client: &Client,
-    topics: &[TopicName],
-    needs_times: bool,
-    gaps: &mut Gaps,
-) -> Result<bool, Failure> {
-    for topic in topics {
-        match sample_encoding(client, topic.as_str()).await? {
-            Encoding::Schema => return Ok(true),
-            Encoding::ChangeEvents | Encoding::WrappedDecimals if needs_times => return Ok(true),
-            Encoding::Plain | Encoding::ChangeEvents | Encoding::WrappedDecimals => {}
-            Encoding::Undecodable(reason) => gaps.add(
-                format!("--where cannot read the fields of some records in {topic}: {reason}"),
-                "make their schema readable, or search their bytes with --grep",
-            ),
-        }
-    }
-    Ok(false)
-}
-
-/// Whether `--grep` must also search the decoded records of `topics`. It needs no access to schemas
-/// for other topics, so a failed sample is not an error.
-async fn has_encoded_text(
-    terminal: &mut Terminal,
-    client: &Client,
-    topics: &[TopicName],
-    search: Option<&Search>,
-) -> bool {
-    /// After this the search decodes to be safe, and its reader explains any further wait.
-    const SAMPLE_TIMEOUT: Duration = Duration::from_secs(5);
-
-    let clock = &*client.env().clock;
-    for topic in topics {
-        let sample = Box::pin(sample_encoding(client, topic.as_str()));
-        let deadline = clock.monotonic() + SAMPLE_TIMEOUT;
-        let Ok(encoding) = keld_transport::timer::until(clock, deadline, sample).await else {
-            return true;
-        };
-        if encoding.ok().zip(search).is_some_and(|(it, search)| it.hides_types(search)) {
-            terminal.error(
-                "note: matches are printed as they are stored; --value-format typed decodes them",
-            );
-            return true;
-        }
-    }
-    false
+    decided
 }
 
 /// Returns the offset at which reading stops in each partition: that of the first record with a
@@ -537,6 +481,9 @@ struct Reading<'a> {
     /// End offsets by partition.
     ends: BTreeMap<TopicPartition, i64>,
     schemas: Option<Schemas>,
+    /// Whether the user has named a format. Without one, only records with a schema or types are decoded.
+    has_format: bool,
+    has_noted_encoding: bool,
     search: Option<Arc<Search>>,
     scan: ScanTotals,
     progress: Progress,
@@ -583,27 +530,51 @@ impl Reading<'_> {
         let parts = records.iter().flat_map(|record| record.key.iter().chain(&record.value));
         self.scan.bytes += parts.map(|part| part.len() as u64).sum::<u64>();
 
+        let mut found = BTreeSet::new();
+        for record in &mut records {
+            if self.select(record, false).await? && self.search.is_some() {
+                found.insert((record.partition.clone(), record.offset));
+            }
+        }
+        Ok((records, Matches(self.search.is_some().then_some(found))))
+    }
+
+    /// Whether `record` matches the search, in which case it gets its printed form. If it `is_scanned`,
+    /// its stored bytes match, or it needs decoding.
+    async fn select(
+        &mut self,
+        record: &mut ConsumerRecord,
+        is_scanned: bool,
+    ) -> Result<bool, Failure> {
         let formats = [
             self.verb.key_format.unwrap_or_default().readable(self.verb.readable.is_on()),
             self.verb.value_format(),
         ];
-        let mut found = BTreeSet::new();
-        for record in &mut records {
-            if let Some(search) = &self.search {
-                let is_found = match &mut self.schemas {
-                    Some(schemas) => schemas.finds(search, record, formats).await?,
-                    None => search.finds(record),
-                };
-                if !is_found {
-                    continue;
-                }
-                found.insert((record.partition.clone(), record.offset));
+        if let Some(search) = &self.search {
+            let decodes = |_: &&mut Schemas| self.has_format || search.needs_decoding(record);
+            let decoder = self.schemas.as_mut().filter(decodes);
+            let is_stored_form =
+                decoder.is_some() && self.verb.value_format.is_none() && !self.verb.grep.is_empty();
+            let is_found = match decoder {
+                Some(schemas) => schemas.finds(search, record, formats).await?,
+                None => is_scanned || search.finds(record),
+            };
+            if !is_found {
+                return Ok(false);
             }
-            if let Some(schemas) = &mut self.schemas {
-                schemas.show(record, formats).await?;
+            if is_stored_form && !std::mem::replace(&mut self.has_noted_encoding, true) {
+                self.receiving.terminal.error(
+                    "note: matches are printed as they are stored; --value-format typed decodes them",
+                );
             }
         }
-        Ok((records, Matches(self.search.is_some().then_some(found))))
+
+        if let Some(schemas) = &mut self.schemas
+            && (self.has_format || (formats != [ValueFormat::Raw; 2] && is_encoded(record)))
+        {
+            schemas.show(record, formats).await?;
+        }
+        Ok(true)
     }
 
     /// The next offset to read in `partition`, or `end` if the rest is skipped as unavailable.

@@ -210,7 +210,7 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Produce) -> Ou
         let mut rows =
             RowSender::new(template, row_schema, id.is_some(), &verb.rows, &mut destination);
         let outcome = rows.send_all((terminal, env), (input, file), options, &mut sending).await;
-        rows.warnings().chain(rows.schema_warning()).for_each(|warning| terminal.error(warning));
+        rows.warnings().for_each(|warning| terminal.error(warning));
         outcome
     } else {
         let format = verb.value_format.unwrap_or_default().readable(verb.readable.is_on());
@@ -223,9 +223,6 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Produce) -> Ou
                 lines.send_all(terminal, pieces, &mut sending).await
             }
         };
-        if let Some(warning) = lines.by.as_ref().and_then(|(schemas, ..)| schemas.warning()) {
-            terminal.error(format!("warning: {warning}"));
-        }
         if let Some(warning) = lines.records.warning() {
             terminal.error(warning);
         }

@@ -160,15 +160,13 @@ impl Export {
             return Ok(Some(self.chunk(header)));
         }
         if self.fetched.len() == 0 && !self.fetch().await? {
-            return Ok(None);
+            return self.source.check_decided().map(|()| None);
         }
         let mut text = String::new();
         while text.len() < CHUNK_BYTES
             && let Some(record) = self.fetched.next()
         {
-            if let Some(search) = &self.source.in_text
-                && !self.source.renderer.finds(search, &record).await
-            {
+            if !self.source.confirms(&record).await {
                 continue;
             }
             let (record, is_decoded) = self

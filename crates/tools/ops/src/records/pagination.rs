@@ -12,14 +12,14 @@ use std::sync::Arc;
 
 use futures_util::stream::{self, BoxStream, StreamExt, TryStreamExt as _};
 use keld_client::{Admin, Client, ConsumerRecord, OffsetSpec, SharedLog};
-use keld_schemas::{Leaf, TypeTree};
+use keld_schemas::Framed;
 use keld_types::{IsolationLevel, TopicPartition};
 
 use super::query::{RecordChunk, RecordQuery, RecordRenderer, detached};
 use crate::command_error::Failure;
 use crate::open_transactions::OpenTransactions;
-use crate::schema_serde::{has_type_header, schema_headers};
-use crate::search::{ScannedFetch, Search, WRAPPER_START, scan_range};
+use crate::schema_serde::schema_headers;
+use crate::search::{ScannedFetch, Search, scan_range};
 use crate::shared_arguments::topic_name;
 use crate::start_positions::{Bounds, Start, decode_cursor, described, encode_cursor, offsets};
 use crate::time_spec;
@@ -83,8 +83,10 @@ pub(super) struct Source {
     isolation: IsolationLevel,
     /// The search filter that is applied to records as they are stored, without schema decoding.
     search: Arc<Search>,
-    /// The search filter that is applied to records after they have been decoded with their schema.
-    pub(super) in_text: Option<Arc<Search>>,
+    /// The search filter that is applied to records after they have been decoded.
+    in_text: Option<Arc<Search>>,
+    /// Whether every record is decoded, because the query names its format.
+    decodes_all: bool,
     is_search: bool,
     count: usize,
     pub(super) renderer: RecordRenderer,
@@ -109,6 +111,21 @@ impl Source {
         let log = SharedLog::sharing(client, partition.clone(), SEARCH_BYTES);
         let isolation = self.isolation;
         scan_range(client.env(), log, isolation, &self.search, (partition.clone(), range))
+    }
+
+    /// Whether `record`, which a scan has returned, matches once it is decoded.
+    pub(super) async fn confirms(&self, record: &ConsumerRecord) -> bool {
+        match &self.in_text {
+            Some(search) if self.decodes_all || search.needs_decoding(record) => {
+                self.renderer.finds(search, record).await
+            }
+            _ => true,
+        }
+    }
+
+    /// Fails if the search has left out a record that it could not test.
+    pub(super) fn check_decided(&self) -> Result<(), Failure> {
+        self.in_text.as_ref().unwrap_or(&self.search).check_decided()
     }
 
     /// Scans a partition's next range of offsets, unless matches from an earlier range are still
@@ -136,13 +153,11 @@ impl Source {
             scanned.records += result.records;
             scanned.bytes += result.bytes;
             for (place, record) in result.found.into_iter().enumerate() {
-                if let Some(search) = &self.in_text {
-                    if place % YIELD_INTERVAL == YIELD_INTERVAL - 1 {
-                        tokio::task::yield_now().await;
-                    }
-                    if !self.renderer.finds(search, &record).await {
-                        continue;
-                    }
+                if self.in_text.is_some() && place % YIELD_INTERVAL == YIELD_INTERVAL - 1 {
+                    tokio::task::yield_now().await;
+                }
+                if !self.confirms(&record).await {
+                    continue;
                 }
                 if part.found.len() == self.count {
                     is_cut = true;
@@ -166,35 +181,6 @@ impl Source {
         }
         part.length = next_window_length(&window, scanned.bytes);
         Ok((part, scanned))
-    }
-
-    /// Checks whether any of the newest records is encoded with a schema.
-    async fn sample_encoding(&self, parts: &[PartitionScan]) -> Result<Encoding, Failure> {
-        let mut encoding = Encoding::Plain;
-        for part in parts.iter().filter(|part| !part.left.is_empty()).take(CONNECTIONS) {
-            for record in self.sample(part).await? {
-                if has_type_header(&record) {
-                    return Ok(Encoding::Schema);
-                }
-                let value = record.value.as_deref().unwrap_or_default();
-                if has_wrapped_decimals(value) {
-                    encoding = Encoding::WrappedDecimals;
-                } else if value.starts_with(WRAPPER_START)
-                    || keld_pipes::postgres::event_field_names(value).is_some()
-                {
-                    encoding = Encoding::ChangeEvents;
-                }
-                let headers = schema_headers(&record);
-                for (data, header) in [&record.key, &record.value].into_iter().zip(headers) {
-                    match self.renderer.read(data.as_ref(), header.as_deref(), None).await {
-                        Some(Ok(_)) => return Ok(Encoding::Schema),
-                        Some(Err(reason)) => encoding = Encoding::Undecodable(reason),
-                        None => {}
-                    }
-                }
-            }
-        }
-        Ok(encoding)
     }
 
     /// Reads some of a partition's newest records. Tombstones and transaction markers do not show
@@ -234,11 +220,6 @@ impl Source {
         }
         Ok(sample)
     }
-}
-
-fn has_wrapped_decimals(value: &[u8]) -> bool {
-    let types = || TypeTree::of_wrapper(&serde_json::from_slice(value).ok()?);
-    value.starts_with(WRAPPER_START) && types().is_some_and(|it| it.has(Leaf::is_binary_decimal))
 }
 
 /// Returns how many offsets to scan next, given that the range `window` held `bytes` bytes.
@@ -316,17 +297,19 @@ impl Records {
             isolation,
             search: Arc::default(),
             in_text: None,
+            decodes_all: query.formats.iter().any(Option::is_some),
             is_search: false,
             count,
             renderer: RecordRenderer::new(client, query),
         };
-        if let Some(search) = search.map(Arc::new) {
-            // The raw bytes of a schema-encoded value do not contain its numbers as text.
-            let is_encoded = query.formats.iter().any(Option::is_some)
-                || (!query.is_raw && source.sample_encoding(&parts).await?.hides_types(&search));
-            match is_encoded {
-                true => source.in_text = Some(search),
-                false => source.search = search,
+        if let Some(search) = search {
+            if source.decodes_all {
+                source.in_text = Some(search.into());
+            } else if query.is_raw {
+                source.search = search.into();
+            } else {
+                source.search = search.returning_encoded().into();
+                source.in_text = Some(Arc::clone(&source.search));
             }
             source.is_search = true;
         }
@@ -350,11 +333,7 @@ impl Records {
     /// of results is complete. A chunk may have no records.
     pub async fn next(&mut self) -> Result<Option<RecordChunk>, Failure> {
         let Some(found) = self.advance().await? else {
-            // An empty result must not hide that the records could not be tested.
-            if self.remaining == self.source.count {
-                self.source.in_text.as_ref().unwrap_or(&self.source.search).check_decided()?;
-            }
-            return Ok(None);
+            return self.source.check_decided().map(|()| None);
         };
         let mut records = Vec::new();
         for record in found {
@@ -444,39 +423,8 @@ impl Records {
     }
 }
 
-/// Whether a sample of a topic's keys and values is encoded with Schema Registry schemas.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Encoding {
-    /// No sampled key or value starts with a schema ID.
-    Plain,
-    /// At least one sampled key or value was decoded with a registered schema, or has its types in a
-    /// header.
-    Schema,
-    /// The values are change events of Keld's sources or have Kafka Connect's wrapper, so their
-    /// times are counts.
-    ChangeEvents,
-    /// Like `ChangeEvents`, with a wrapper that also declares a binary decimal.
-    WrappedDecimals,
-    /// Some sampled keys or values start with a schema ID, but could not be decoded, for the given
-    /// reason.
-    Undecodable(String),
-}
-
-impl Encoding {
-    /// Whether a search must decode each record, instead of scanning the stored bytes.
-    pub fn hides_types(&self, search: &Search) -> bool {
-        match self {
-            Self::Schema => true,
-            Self::ChangeEvents => search.has_times(),
-            Self::WrappedDecimals => search.has_times() || search.has_digits(),
-            Self::Plain | Self::Undecodable(_) => false,
-        }
-    }
-}
-
-/// Samples a topic's newest records to determine whether they are encoded with Schema Registry
-/// schemas.
-pub async fn sample_encoding(client: &Client, topic: &str) -> Result<Encoding, Failure> {
+/// Whether a key or a value among the newest records of `topic` names a schema.
+pub async fn newest_have_schema(client: &Client, topic: &str) -> Result<bool, Failure> {
     let query = RecordQuery {
         topic: topic.to_owned(),
         from: "newest".to_owned(),
@@ -484,7 +432,17 @@ pub async fn sample_encoding(client: &Client, topic: &str) -> Result<Encoding, F
         ..RecordQuery::default()
     };
     let page = Records::open(client, &query).await?;
-    page.source.sample_encoding(&page.parts).await
+    for part in page.parts.iter().filter(|part| !part.left.is_empty()).take(CONNECTIONS) {
+        for record in page.source.sample(part).await? {
+            let mut parts = [&record.key, &record.value].into_iter().zip(schema_headers(&record));
+            if parts.any(|(data, header)| {
+                data.as_ref().is_some_and(|it| Framed::detect(it, header.as_deref()).is_ok())
+            }) {
+                return Ok(true);
+            }
+        }
+    }
+    Ok(false)
 }
 
 #[cfg(test)]

@@ -1,10 +1,8 @@
 //! A record query, and the rendering of its results: schema-decoded and truncated.
 
-use std::collections::BTreeSet;
-
 use bytes::Bytes;
 use keld_client::{Client, ConsumerRecord};
-use keld_schemas::{Framed, FramingError, Node, Readable, SchemaId, SchemalessFormat, TypeTree};
+use keld_schemas::{Framed, FramingError, Node, Readable, SchemalessFormat, TypeTree};
 use keld_types::IsolationLevel;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -110,7 +108,7 @@ pub fn detached(mut record: ConsumerRecord) -> ConsumerRecord {
 #[derive(Debug, Default)]
 pub(super) struct RecordRenderer {
     /// The cache of schemas for decoding keys and values. `None` if records are shown raw.
-    schemas: Option<Mutex<SchemaCache>>,
+    schemas: Option<Mutex<Schemas>>,
     is_readable: bool,
     formats: [Option<SchemalessFormat>; 2],
     masked_fields: Vec<String>,
@@ -118,21 +116,12 @@ pub(super) struct RecordRenderer {
     columns: Vec<Column>,
 }
 
-#[derive(Debug)]
-struct SchemaCache {
-    schemas: Schemas,
-    /// The schema IDs that turned out not to be in the Schema Registry. They are cached so that
-    /// each is looked up only once.
-    missing: BTreeSet<SchemaId>,
-}
-
 impl RecordRenderer {
     pub(super) fn new(client: &Client, query: &RecordQuery) -> Self {
         let format = if query.is_raw { ValueFormat::Raw } else { ValueFormat::Auto };
         let schemas = Schemas::new(client, format);
-        let known = |schemas| Mutex::new(SchemaCache { schemas, missing: BTreeSet::new() });
         Self {
-            schemas: schemas.map(known),
+            schemas: schemas.map(Mutex::new),
             is_readable: query.is_readable,
             formats: query.formats,
             masked_fields: query.masked_fields.clone(),
@@ -143,32 +132,23 @@ impl RecordRenderer {
 
     /// Decodes a key or value with the schema that `header` or else its prefix names. Returns `None`
     /// if the data has no schema.
-    pub(super) async fn read(
+    async fn read(
         &self,
         data: Option<&Bytes>,
         header: Option<&[u8]>,
         search: Option<(&Search, &str)>,
     ) -> Option<Result<Decoded, String>> {
         let (schemas, data) = (self.schemas.as_ref()?, data?);
-        let id = match Framed::detect(data, header) {
-            Err(FramingError::NoSchemaId) => return None,
-            Ok(framed) if !Framed::has_fallback_prefix(data, header) => Some(framed.id),
-            _ => None,
-        };
-
-        let not_known = |id: SchemaId| format!("schema {id} is not known");
-        let mut known = schemas.lock().await;
-        if let Some(id) = id.filter(|id| known.missing.contains(id)) {
-            return Some(Err(not_known(id)));
+        if Framed::detect(data, header) == Err(FramingError::NoSchemaId) {
+            return None;
         }
+
+        let mut schemas = schemas.lock().await;
         let decoded = match search {
-            Some((search, topic)) => known.schemas.decode_for(search, topic, data, header).await,
-            None => known.schemas.decode(data, header, false).await,
+            Some((search, topic)) => schemas.decode_for(search, topic, data, header).await,
+            None => schemas.decode(data, header, false).await,
         };
-        Some(decoded.map_err(|failure| {
-            known.missing.extend(id.filter(|id| failure.message() == not_known(*id)));
-            failure.message().to_owned()
-        }))
+        Some(decoded.map_err(|failure| failure.message().to_owned()))
     }
 
     /// Like [`Self::read`], but a `format` takes the place of the schema. The ID is then 0.
@@ -215,7 +195,10 @@ impl RecordRenderer {
             self.recorded_types(&record, search.is_some_and(Search::has_times)).await;
         let headers = schema_headers(&record);
         let parts = [&mut record.key, &mut record.value].into_iter().zip(headers);
-        for (((data, header), format), types) in parts.zip(self.formats).zip(&mut all_types) {
+        let parts = parts.zip(search.map(Search::reads_fields).unwrap_or_default());
+        for ((((data, header), is_read), format), types) in
+            parts.zip(self.formats).zip(&mut all_types)
+        {
             match self
                 .read_as(format, data.as_ref(), header.as_deref(), search.zip(Some(topic.as_str())))
                 .await
@@ -224,7 +207,12 @@ impl RecordRenderer {
                     *data = Some(decoded.text.into());
                     *types = decoded.types;
                 }
-                Some(Err(_)) => is_decoded = false,
+                Some(Err(reason)) => {
+                    is_decoded = false;
+                    if let Some((search, data)) = search.zip(data.as_ref()).filter(|_| is_read) {
+                        search.note_undecodable(data, &reason);
+                    }
+                }
                 None => {}
             }
         }
@@ -235,11 +223,7 @@ impl RecordRenderer {
     async fn recorded_types(&self, record: &ConsumerRecord, needs_times: bool) -> [TypeTree; 2] {
         let Some(known) = &self.schemas else { return Default::default() };
         let mut known = known.lock().await;
-        known
-            .schemas
-            .recorded_types(record, needs_times || self.is_readable)
-            .await
-            .unwrap_or_default()
+        known.recorded_types(record, needs_times || self.is_readable).await.unwrap_or_default()
     }
 
     /// Gives the decoded `record` its readable form if the query asks for it, and else only its

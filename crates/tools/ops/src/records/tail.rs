@@ -65,6 +65,9 @@ impl Tail {
 
     /// Returns the records since the last call, or an empty chunk after one idle second.
     pub async fn next(&mut self) -> Result<RecordChunk, Failure> {
+        // The previous call has returned the matches beside such a record.
+        self.search.as_ref().map_or(Ok(()), Search::check_decided)?;
+
         let clock = Arc::clone(&self.client.env().clock);
         let began = clock.monotonic();
         let (mut found, mut skipped) = (VecDeque::new(), 0);

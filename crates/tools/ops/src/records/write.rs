@@ -27,8 +27,6 @@ pub struct WrittenRecord {
     partition: i32,
     offset: i64,
     timestamp: i64,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    warning: Option<String>,
 }
 
 /// Produces one record, given as a line in the format of `keld produce -J`.
@@ -43,7 +41,6 @@ pub async fn write_record(
         json_record::read(line, &topic).map_err(|error| Failure::usage(error.to_string()))?;
     let mut record = read.record;
     record.partition = read.partition;
-    let mut warning = None;
     let parts =
         [("key", encoding.key, &mut record.key), ("value", encoding.value, &mut record.value)];
     for (part, is_encoded, data) in parts {
@@ -51,7 +48,6 @@ pub async fn write_record(
             && let Some(mut schemas) = Schemas::new(client, ValueFormat::Auto)
         {
             *data = schemas.written(ValueFormat::Auto, &format!("{topic}-{part}"), data).await?;
-            warning = warning.or(schemas.warning().map(str::to_owned));
         }
     }
     let config = ProducerConfig {
@@ -67,7 +63,6 @@ pub async fn write_record(
         partition: written.partition.partition.get(),
         offset: written.offset.get(),
         timestamp: written.timestamp,
-        warning,
     })
 }
 

@@ -67,7 +67,8 @@ impl Search {
                 continue;
             }
             looked.records += 1;
-            if !self.tests.finds(partition, &record) {
+            let is_encoded = self.returns_encoded && self.tests.needs_decoding(&record);
+            if !is_encoded && !self.tests.finds(partition, &record) {
                 continue;
             }
             looked.found.push(ConsumerRecord {

@@ -145,7 +145,7 @@ fn readable(json: &[u8], types: &TypeTree) -> Option<Vec<u8>> {
         Leaf::Bytes(BinaryForm::Latin1) => keld_types::base64::encode(&node.bytes()?),
         _ if leaf.is_binary_decimal() => return node.decimal().map(String::into_bytes),
         // SQL has no type for a time of day.
-        _ => node.time().filter(|it| !it.of.is_time_of_day())?.text()?,
+        _ => node.time().filter(|it| !it.of.is_time_of_day())?.utc_text()?,
     };
     Some(Value::from(text).to_string().into_bytes())
 }

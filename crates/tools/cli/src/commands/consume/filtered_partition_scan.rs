@@ -58,10 +58,15 @@ impl Reading<'_> {
             self.scan.bytes += result.bytes;
             let end = self.ends.get(&partition).copied().unwrap_or_default();
             self.scan.left.insert(partition, u64::try_from(end - next).unwrap_or(0));
+
+            let mut found = Vec::new();
+            for mut record in result.found {
+                if self.select(&mut record, true).await? {
+                    found.push(record);
+                }
+            }
             let (verb, format) = (self.verb, self.format);
-            self.receiving
-                .write(&result.found, limit, |record| Some(verb.print(format, record)))
-                .await?;
+            self.receiving.write(&found, limit, |record| Some(verb.print(format, record))).await?;
             self.report_progress();
         }
         Ok(())

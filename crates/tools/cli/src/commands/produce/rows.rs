@@ -11,7 +11,7 @@ use keld_client::{Client, ProducerRecord, SchemaFault, SchemaLookupError, Schema
 use keld_config::{Encoding, encoding_of, other_format, parse_encoding};
 use keld_env::Env;
 use keld_ops::command_error::{Failure, Outcome};
-use keld_ops::records::{self, sample_encoding};
+use keld_ops::records::newest_have_schema;
 use keld_ops::schema_serde::ValueFormat;
 use keld_ops::shared_reports::Note;
 use keld_ops::shutdown_signal::Stop;
@@ -195,6 +195,9 @@ pub(super) async fn schema(
         return if format.is_some() { Err(missing) } else { Ok(None) };
     };
     let schema = RegisteredSchema::new(id, schemas.schema(id.into()).await?);
+    schemas
+        .check_writable(id.into())
+        .map_err(|rule| Failure::failed(format!("{subject}: {rule}")))?;
     if format == Some(ValueFormat::Avro) && !schema.is_avro() {
         return Err(Failure::failed(format!("the schema of {subject} is not Avro"))
             .with_hint("use --value-format auto"));
@@ -208,8 +211,7 @@ async fn may_have_schema_id(client: &Client, topic: &TopicName) -> bool {
     if described.is_err_and(|error| error.code() == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)) {
         return false;
     }
-    let encoding = sample_encoding(client, topic.as_str()).await;
-    matches!(encoding, Ok(records::Encoding::Schema | records::Encoding::Undecodable(_)) | Err(_))
+    newest_have_schema(client, topic.as_str()).await.unwrap_or(true)
 }
 
 /// Converts rows to records and sends them.
@@ -359,10 +361,6 @@ impl<'a> RowSender<'a> {
             sent => format!("stopped after sending {}", plural(sent, "record")),
         };
         Failure::failed(format!("line {line}: {error}; {outcome}")).with_hint(advice)
-    }
-
-    pub(super) fn schema_warning(&self) -> Option<String> {
-        Some(format!("warning: {}", self.schema.as_ref()?.warning()?))
     }
 
     /// The warnings to print after all input is read.
