@@ -168,7 +168,12 @@ fn a_time_that_loses_nanoseconds_stops_an_exact_table() {
     for record in &cut {
         assert!(!write(1184, true, record) && write(1184, false, record));
     }
-    assert!(write(25, true, &cut[0]));
+    for record in cut {
+        let mut table = target();
+        table.columns[2].of = Type::of(25);
+        table.columns[2].rules.uses_logical_types = true;
+        assert!(format!("{:?}", table.sql(&[record]).expect("text")).contains(".123456789"));
+    }
 }
 
 #[test]
