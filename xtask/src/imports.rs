@@ -39,6 +39,7 @@ const BROKER: [(&str, &[&str]); 17] = [
             "expiry",
             "owners",
             "pipe_guard",
+            "retention_holds",
             "dead_letter_fences",
             "node_context",
             "request_memory",

@@ -26,6 +26,7 @@ mod pipes;
 mod process_metrics;
 #[cfg(test)]
 mod reference_docs;
+mod retention_readers;
 mod saved_throttles;
 mod schema_registry;
 mod sql_server;

@@ -29,6 +29,7 @@ pub(crate) struct NodePipes(Option<(PipeWorker, WorkerContext)>);
 /// set.
 pub(crate) fn start(node: &Arc<Node>, env: &Env, security: &HttpSecurity) -> NodePipes {
     crate::pipe_authorizer::guard_topics(node, env);
+    crate::retention_readers::register(node, env);
 
     let config = node.config();
     let client = config.pipes.is_enabled.then(|| own_client(node, env, "keld-pipes")).flatten();

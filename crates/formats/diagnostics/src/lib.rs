@@ -14,6 +14,7 @@ mod metric_history;
 mod object_topics;
 pub mod otlp;
 mod query_response;
+mod retention_holds;
 mod slow_requests;
 mod stalled_writes;
 mod storage;
@@ -36,6 +37,7 @@ pub use query_response::{
     ClientProfile, DiskLoad, DiskProfile, LatencyMillis, PartitionProfile, Profile, QuotaProfile,
     SlowRequest, TopicSize,
 };
+pub use retention_holds::{DeclaredReader, ReaderName, RetentionWait};
 pub use slow_requests::{LatencyBreakdown, Request, SLOW_MIN, SlowRequestLog, TOPICS_MAX};
 pub use stalled_writes::{ReplicationStatus, STALLED_WRITE_MS, StalledWrite};
 pub use storage::{ProducerIdClient, StorageStatus, StorageTask, TaskProgress, Truncation};

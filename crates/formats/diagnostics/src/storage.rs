@@ -55,6 +55,9 @@ pub struct StorageStatus {
     pub omitted_truncations: usize,
     /// The clients that asked for the most producer IDs in the last hour.
     pub producers: Vec<ProducerIdClient>,
+    /// The partitions that this broker leads, and whose retention waits for a pipe or view.
+    #[serde(default)]
+    pub retention_waits: Vec<crate::RetentionWait>,
 }
 
 /// Committed records that a replica truncated.

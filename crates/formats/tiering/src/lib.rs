@@ -27,7 +27,7 @@ pub use segment::{ObjectKind, RemotePartition, RemoteSegment, SegmentState, pars
 pub use segment_index::{Lineage, SegmentIndex, SegmentSpan};
 pub use store_claim::{ClaimKind, StoreClaim};
 pub use store_ownership_marker::{ClusterMarker, MARKER_KEY, MarkerOwner, StoreRole};
-pub use upload_and_retention::{LocalSegment, Planner, Policy, Replica, Usage};
+pub use upload_and_retention::{Extent, LocalSegment, Planner, Policy, Replica, Usage};
 
 #[cfg(test)]
 mod tests;

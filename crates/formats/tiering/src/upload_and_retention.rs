@@ -96,10 +96,16 @@ pub struct Planner<'a> {
 }
 
 /// The offset range of a segment, or of part of one, that retention deletes as a unit.
-struct Extent {
-    end: Offset,
-    bytes: u64,
-    max_timestamp_ms: i64,
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Extent {
+    /// The offset after the last record.
+    pub end: Offset,
+    /// The size in bytes.
+    pub bytes: u64,
+    /// The largest record timestamp.
+    pub max_timestamp_ms: i64,
+    /// A time at or after the last append.
+    pub written_ms: i64,
 }
 
 impl<'a> Planner<'a> {
@@ -145,7 +151,9 @@ impl<'a> Planner<'a> {
             ..local_extent(segment, segment.base_offset)
         });
         let policy = &self.policy;
-        self.expire(extents, total, policy.local_retention_ms, policy.local_retention_bytes)
+        let expired =
+            self.expire(extents, total, policy.local_retention_ms, policy.local_retention_bytes);
+        expired.last().map(|extent| extent.end)
     }
 
     /// Returns the end of the first segment that reaches the offset `end`, if the store has all
@@ -159,6 +167,15 @@ impl<'a> Planner<'a> {
     /// moves the log start before it deletes remote segments (tiered storage invariant T5). The
     /// offset never passes a record that awaits its upload.
     pub fn next_log_start(&self) -> Option<Offset> {
+        self.next_log_start_within(|expired| expired.last().map(|extent| extent.end))
+    }
+
+    /// Like [`Self::next_log_start`], but `release` gets the expired extents, oldest first, and
+    /// returns the offset below which they may go.
+    pub fn next_log_start_within(
+        &self,
+        release: impl FnOnce(&[Extent]) -> Option<Offset>,
+    ) -> Option<Offset> {
         let Replica { log_start, lineage, last_stable, .. } = self.replica;
         let (policy, uploaded_end) = (&self.policy, self.uploaded_end());
         let remote = || {
@@ -167,7 +184,8 @@ impl<'a> Planner<'a> {
                 let RemoteSegment { start_offset, end_offset, size_bytes, .. } = *span.segment;
                 let whole = (start_offset, end_offset.next());
                 let bytes = share(size_bytes.into(), whole, (start, span.end));
-                Extent { end: span.end, bytes, max_timestamp_ms: span.segment.max_timestamp_ms }
+                let RemoteSegment { max_timestamp_ms, event_timestamp_ms, .. } = *span.segment;
+                Extent { end: span.end, bytes, max_timestamp_ms, written_ms: event_timestamp_ms }
             })
         };
         let only_local = self.replica.segments.iter().filter(|one| one.end_offset > uploaded_end);
@@ -179,7 +197,7 @@ impl<'a> Planner<'a> {
         let extents = remote().chain(local.map(|segment| local_extent(segment, uploaded_end)));
         let extents = extents.take_while(|extent| extent.end <= last_stable);
         let expired = self.expire(extents, total, policy.retention_ms, policy.retention_bytes);
-        expired.max(self.deleted_start()).filter(|start| *start > log_start)
+        release(&expired).max(self.deleted_start()).filter(|start| *start > log_start)
     }
 
     /// Returns the remote segments that the leader in `leader_epoch` should delete. These are
@@ -269,7 +287,7 @@ impl<'a> Planner<'a> {
     }
 
     /// Applies time and size retention to a log's `extents` (segments or parts of them), oldest
-    /// first. Returns the end offset of the last one that expires. An extent expires if it is older
+    /// first. Returns those that expire. An extent expires if it is older
     /// than `retention_ms`, or if the log still has at least `retention_bytes` without it.
     /// `total_bytes` is the log's current size.
     fn expire(
@@ -278,14 +296,14 @@ impl<'a> Planner<'a> {
         total_bytes: u64,
         retention_ms: Option<u64>,
         retention_bytes: Option<u64>,
-    ) -> Option<Offset> {
+    ) -> Vec<Extent> {
         let mut remaining = total_bytes;
         let expired = extents.take_while(|extent| {
             remaining = remaining.saturating_sub(extent.bytes);
             retention_bytes.is_some_and(|limit| remaining >= limit)
                 || self.is_expired(extent.max_timestamp_ms, retention_ms)
         });
-        expired.last().map(|extent| extent.end)
+        expired.collect()
     }
 
     fn has_passed(&self, since_ms: i64, limit_ms: Option<u64>) -> bool {
@@ -303,7 +321,7 @@ impl<'a> Planner<'a> {
 fn local_extent(segment: &LocalSegment, from: Offset) -> Extent {
     let LocalSegment { base_offset, end_offset: end, size_bytes, max_timestamp_ms, .. } = *segment;
     let bytes = share(size_bytes, (base_offset, end), (from.max(base_offset), end));
-    Extent { end, bytes, max_timestamp_ms }
+    Extent { end, bytes, max_timestamp_ms, written_ms: segment.written_ms }
 }
 
 /// Estimates the size of the offset range `part` in a segment of `bytes` bytes that spans the

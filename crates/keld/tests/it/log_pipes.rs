@@ -262,10 +262,16 @@ fn a_pipe_reports_why_it_does_nothing_and_can_be_reset() {
     assert_eq!(create(&dev, "copy", &["from=lines", "to=first"]), "");
     wait_for(&json!(0), || report(&dev, "pipe explain copy")["activity"]["lag"].clone());
     ok(&dev, "pipe delete copy", "");
-    let note = create(&dev, "copy", &["from=lines", "to=second"]);
+    let note = create(&dev, "copy", &["from=lines", "to=first"]);
     assert!(note.contains("resumes lines-0 at offset"), "{note}");
-    ok(&dev, "pipe reset copy --execute", "");
+    ok(&dev, "pipe delete copy", "");
+    let note = create(&dev, "copy", &["from=lines", "to=second"]);
+    assert!(note.contains("has another target"), "{note}");
     wait_for(&10, || fields(&dev, "second", "").len());
+    assert_eq!(fields(&dev, "first", "").len(), 10);
+    ok(&dev, "pipe reset copy --execute", "");
+    wait_for(&20, || fields(&dev, "second", "").len());
+    ok(&dev, "pipe delete copy", "");
 
     assert_eq!(report(&dev, "pipe reset logs")[0]["position"], 110);
     ok(&dev, "pipe reset logs --execute", "");

@@ -175,8 +175,6 @@ fn earlier_transforms_and_deleted_pipes_count_until_they_are_forgotten(dev: &Dev
     pipe(dev, "dropped", &["from=users", "to=left"]);
     await_count(dev, "mails", 2);
     await_count(dev, "left", 2);
-    let error = refused(dev, "topic rename users people --no-strict");
-    assert_has(&error, "run `keld pipe pause ");
     // A refused rename does not make the other topic a target.
     refused(dev, "topic rename left suppliers --no-strict");
     ok(dev, "produce suppliers -K |", "cleo|a supplier\n");

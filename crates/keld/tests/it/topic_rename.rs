@@ -78,7 +78,11 @@ fn a_rename_moves_share_groups_and_reports_what_keeps_the_old_name() {
     ok(&dev, "consume orders --share workers -c 1", "");
     ok(&dev, "produce orders", "waiting\n");
     ok(&dev, "acl add anna read -t orders", "");
-    ok(&dev, "pipe create feed -c from=input -c to=orders -c errors.topic=dlq.jobs", "");
+    // A pipe does not follow a topic that one of its transforms names.
+    let feed = ["pipe", "create", "feed", "-c", "from=input", "-c", "to=rest"];
+    let steps = ["-c", "step.1=route orders if .a == 1", "-c", "step.2=route dlq.jobs if .a == 2"];
+    let created = run(&dev, &[&feed[..], &steps].concat(), b"");
+    assert!(created.status.success(), "{}", text(&created.stderr));
 
     let error = refused(&dev, "topic rename orders purchases");
     assert!(error.contains("User:anna has other ACLs on purchases than on orders"), "{error}");

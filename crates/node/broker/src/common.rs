@@ -12,5 +12,6 @@ pub(crate) mod node_context;
 pub(crate) mod owners;
 pub(crate) mod pipe_guard;
 pub(crate) mod request_memory;
+pub(crate) mod retention_holds;
 pub(crate) mod routed_client;
 pub(crate) mod topic_metrics;

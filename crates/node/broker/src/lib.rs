@@ -29,6 +29,7 @@ mod tests;
 
 pub use common::node_context::BalancerHandle;
 pub use common::pipe_guard::PipeGuard;
+pub use common::retention_holds::ReaderSource;
 pub use controller_client::{AUDIT_REPLICAS, AUDIT_TOPIC};
 pub use data_plane::replicas::logs::LogsError;
 pub use data_plane::schema_validation_settings::{

@@ -11,6 +11,7 @@ use crate::catalog_service::Catalog;
 use crate::common::fatal_error::Failure;
 use crate::common::node_context::{NodeContext, NodeContextWriter, PeerEnvironments};
 use crate::common::pipe_guard::PipeGuard;
+use crate::common::retention_holds::ReaderSource;
 use crate::controller_client::replicate_internal_topics;
 use crate::coordinators::coordinator_runtime::Groups;
 use crate::coordinators::share_state::ShareStates;
@@ -417,6 +418,12 @@ impl Node {
     /// Only the first call has an effect.
     pub fn set_pipe_guard(&self, guard: impl PipeGuard + 'static) {
         self.node_context.pipe_guard.set(Box::new(guard)).ok();
+    }
+
+    /// Registers the source of the pipes and views for which retention waits. Only the first call has
+    /// an effect.
+    pub fn set_reader_source(&self, source: impl ReaderSource + 'static) {
+        self.node_context.retention_holds.set_source(Box::new(source));
     }
 
     /// Waits until the node has a fatal error and returns the reason. The process should then exit.

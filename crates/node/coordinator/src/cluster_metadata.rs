@@ -97,6 +97,11 @@ pub trait Cluster: Debug + Send + Sync {
         None
     }
 
+    /// Whether the committed offsets of `group` never expire.
+    fn keeps_offsets(&self, _group: &str) -> bool {
+        false
+    }
+
     /// The [`topic_hash`] of the topic `name`: a hash of the metadata that affects assignment.
     /// `None` if the topic does not exist.
     fn topic_hash(&self, name: &str) -> Option<i64>;

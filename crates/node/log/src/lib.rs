@@ -48,11 +48,11 @@ pub use journal::write::{FinishedRecord, JournalWrite};
 pub use keld_record::AppendOrigin;
 pub use log::{
     AppendInfo, AppendPreparation, Compactable, DamagedRange, EndMark, ErasureStart, ExpectedFiles,
-    ExportedSegment, FetchData, FileRange, FlushJob, FlushOutcome, JournaledFlush, LeaderAppend,
-    LocalSegment, LocalTrim, LogStartCheckpoint, MarkWriter, PartitionLog, Patch, PeerBatches,
-    PreparedAppend, PrependedSegment, ReadBounds, RemoteState, ReplicaExtent, Retention, ScrubStep,
-    SegmentExport, SegmentRemoval, SegmentRewrite, SegmentScrub, Shutdown, Supply, Suspicion,
-    TimestampOffset, TruncatedRecords,
+    ExpiredSegment, ExportedSegment, FetchData, FileRange, FlushJob, FlushOutcome, JournaledFlush,
+    LeaderAppend, LocalSegment, LocalTrim, LogStartCheckpoint, MarkWriter, PartitionLog, Patch,
+    PeerBatches, PreparedAppend, PrependedSegment, ReadBounds, RemoteState, ReplicaExtent,
+    Retention, ScrubStep, SegmentExport, SegmentRemoval, SegmentRewrite, SegmentScrub, Shutdown,
+    Supply, Suspicion, TimestampOffset, TruncatedRecords,
 };
 pub use meta_properties::MetaProperties;
 pub use nonblocking_read::CacheMiss;

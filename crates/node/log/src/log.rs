@@ -66,7 +66,7 @@ pub use prepend::PrependedSegment;
 pub use read::{EndMark, FetchData, FileRange, ReadBounds};
 pub use repair::{Patch, PeerBatches, ReplicaExtent, SegmentRewrite, Supply};
 use retention::PendingDeletions;
-pub use retention::{Retention, SegmentRemoval};
+pub use retention::{ExpiredSegment, Retention, SegmentRemoval};
 pub use scrub::{ScrubStep, SegmentScrub};
 pub use segment_export::{ExportedSegment, SegmentExport};
 pub use staged_marks::MarkWriter;

@@ -10,6 +10,7 @@ mod commit;
 mod conditional_append_log;
 mod config;
 mod consumer_protocol;
+mod epoch_history;
 mod fetch;
 mod fetch_buffer;
 mod group;
@@ -40,6 +41,7 @@ use crate::metadata::ClusterMetadata;
 use classic_protocol::ClassicMember;
 use commit::Committer;
 use consumer_protocol::Member;
+use epoch_history::EpochHistory;
 use fetch::Fetches;
 use futures_util::future::BoxFuture;
 use group::Group;
@@ -85,6 +87,7 @@ struct PartitionState {
     position: Option<Offset>,
     /// The leader epoch of the record before the consumer's position in the partition, if known.
     leader_epoch: Option<LeaderEpoch>,
+    epochs: EpochHistory,
     /// The offset, such as the earliest or latest, that the consumer must look up with ListOffsets
     /// before it can read the partition again. Set by seeks and offset resets.
     reset: Option<OffsetSpec>,
@@ -117,6 +120,28 @@ impl PartitionState {
             topic: self.topic,
             rewind: self.rewind.clone(),
             ..Self::default()
+        }
+    }
+
+    /// Moves to `position`. If its epoch is known, the leader reports a truncation below it.
+    fn seek(&mut self, position: Offset) {
+        let epochs = std::mem::take(&mut self.epochs);
+        let leader_epoch = epochs.before(position);
+        *self = Self {
+            position: Some(position),
+            leader_epoch,
+            fetched_end: leader_epoch.map(|epoch| (position, epoch)),
+            epochs,
+            ..self.without_position()
+        };
+    }
+
+    /// Notes that the offset before the position was written in `epoch`.
+    #[inline]
+    fn note_epoch(&mut self, epoch: LeaderEpoch) {
+        self.leader_epoch = Some(epoch);
+        if let Some(position) = self.position {
+            self.epochs.note(position + -1, epoch);
         }
     }
 }
@@ -324,8 +349,7 @@ impl Consumer {
 
     /// Sets the offset of the next record to return from `partition`.
     pub fn seek(&mut self, partition: &TopicPartition, offset: Offset) -> Result<(), ClientError> {
-        let assigned = self.assigned_mut(partition)?;
-        *assigned = PartitionState { position: Some(offset), ..assigned.without_position() };
+        self.assigned_mut(partition)?.seek(offset);
         Ok(())
     }
 
@@ -401,12 +425,25 @@ impl Consumer {
     /// Returns the current positions, which [`commit`](Self::commit) would commit. Use this to
     /// commit offsets in a transaction instead.
     pub fn next_offsets(&self) -> BTreeMap<TopicPartition, OffsetAndMetadata> {
-        let positions = self.positions(|_| true).into_iter();
-        positions
-            .map(|(partition, GroupOffset { offset, metadata, .. })| {
-                (partition, OffsetAndMetadata { offset, metadata })
-            })
-            .collect()
+        self.positions(|_| true)
+    }
+
+    /// Returns the leader epoch to commit with `offset`: that of the record before it, if this
+    /// consumer has returned that record, or else [`LeaderEpoch::NONE`].
+    pub fn leader_epoch_before(&self, partition: &TopicPartition, offset: Offset) -> LeaderEpoch {
+        let known = self.assigned.get(partition).and_then(|assigned| {
+            let current = assigned.leader_epoch.filter(|_| assigned.position == Some(offset));
+            assigned.epochs.before(offset).or(current)
+        });
+        known.unwrap_or(LeaderEpoch::NONE)
+    }
+
+    /// Gives `commit` the leader epoch of its offset, unless it has one.
+    fn with_epoch(&self, partition: &TopicPartition, mut commit: GroupOffset) -> GroupOffset {
+        if commit.leader_epoch == LeaderEpoch::NONE {
+            commit.leader_epoch = self.leader_epoch_before(partition, commit.offset);
+        }
+        commit
     }
 
     /// Returns the group metadata needed to commit offsets in a transaction.
@@ -435,20 +472,16 @@ impl Consumer {
         self.group()?.commit(&positions, self.committer()).await
     }
 
-    /// Commits the given offsets for the consumer's group.
+    /// Commits the given offsets for the consumer's group. An offset without a leader epoch gets
+    /// that of [`leader_epoch_before`](Self::leader_epoch_before).
     pub async fn commit_offsets(
         &mut self,
         offsets: &BTreeMap<TopicPartition, OffsetAndMetadata>,
     ) -> Result<(), ClientError> {
         let offsets = offsets
             .iter()
-            .map(|(partition, offset)| {
-                let offset = GroupOffset {
-                    offset: offset.offset,
-                    leader_epoch: LeaderEpoch::NONE,
-                    metadata: offset.metadata.clone(),
-                };
-                (partition.clone(), offset)
+            .map(|(partition, commit)| {
+                (partition.clone(), self.with_epoch(partition, commit.clone()))
             })
             .collect();
         self.group()?.commit(&offsets, self.committer()).await

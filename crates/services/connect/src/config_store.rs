@@ -133,8 +133,8 @@ impl PipeStore {
         self.change_as(change, kinds, None).await
     }
 
-    /// Stores a pipe's gap, checkpoints or kept value. Does nothing for a pipe that is not stored in the cluster,
-    /// or whose user may not use the topic, as with `keld pipe run`.
+    /// Stores a pipe's gap, progress or kept value. Does nothing for a change that needs a stored pipe,
+    /// or if the pipe's user may not use the topic, as with `keld pipe run`.
     pub(crate) async fn note(&mut self, change: &Change) -> Result<(), StoreError> {
         // Such a change parses no pipe's settings.
         let kinds = ConnectorTypes { sources: &[], sinks: &[] };

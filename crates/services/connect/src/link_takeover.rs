@@ -112,6 +112,10 @@ impl MirroredPipes {
             let ownership = self.state.owners.get(name).cloned().map(Box::new);
             let change = Change::Import { name: name.clone(), definition: paused, ownership };
             store.change_as(&change, KINDS, None).await?;
+            let generation = self.state.progress_of(name).generation;
+            store
+                .change_as(&Change::ImportGeneration(name.clone(), generation), KINDS, None)
+                .await?;
             let resyncs = self.resyncs(name, &positions, completeness);
             for resync in &resyncs {
                 store.change_as(resync, KINDS, None).await?;

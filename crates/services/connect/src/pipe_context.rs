@@ -1,13 +1,15 @@
 //! The context of a running pipe, and the consumer group through which nodes share it.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use keld_client::{
-    Assignor, Client, ClientError, Consumer, ConsumerConfig, ConsumerRecord, OffsetReset,
+    Assignor, Client, ClientError, Consumer, ConsumerConfig, ConsumerRecord, OffsetAndMetadata,
+    OffsetReset,
 };
 use keld_pipes::{Classes, Item, Payload, Pipe, PipeDirection};
-use keld_types::{GroupId, IsolationLevel, TopicName};
+use keld_types::{GroupId, IsolationLevel, TopicName, TopicPartition};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -140,6 +142,15 @@ pub(crate) fn consume(
     };
     let from = from.iter().map(|topic| TopicName::new(topic.as_str()));
     join(&job.worker.client, &job.pipe, from, config)
+}
+
+/// The offsets that the group of `consumer` has committed in `partitions`.
+pub(crate) async fn committed_offsets(
+    consumer: &Consumer,
+    partitions: &[TopicPartition],
+) -> Result<BTreeMap<TopicPartition, OffsetAndMetadata>, ClientError> {
+    let committed = consumer.committed(partitions).await?.into_iter();
+    Ok(committed.filter_map(|(partition, commit)| Some((partition, commit.ok()?))).collect())
 }
 
 pub(crate) fn consumed_item(record: ConsumerRecord) -> Item {

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use keld_client::{Admin, Client, ClientError, ProducerRecord};
-use keld_pipes::{Change, InputCheckpoints, is_node_worker};
+use keld_pipes::{Change, ConnectorTypes, is_node_worker};
 use keld_transport::timer;
 use keld_types::{ErrorCode, GroupId, PartitionIndex, TopicName};
 use serde_json::Value;
 
-use crate::config_store::PipeStore;
+use crate::config_store::{PipeStore, StoreError};
 use crate::pipe_error::PipeError;
 use crate::pipe_transactions::PipeTransactions;
 use crate::source_offsets;
@@ -68,11 +68,23 @@ fn delete_positions<'a>(
     })
 }
 
-/// Deletes the checkpoints and the consumer group of a pipe that reads topics, once its members have left.
+/// Deletes the consumer group of a pipe that reads topics, once its members have left, and ends the
+/// positions that its destination stores.
 pub async fn reset_sink(client: &Client, pipe: &str, group: &GroupId) -> Result<(), PipeError> {
     let has_group = await_empty_group(client, group).await?;
-    let change = Change::Checkpoints(pipe.to_owned(), InputCheckpoints::new());
-    PipeStore::without_statuses(client).note(&change).await.map_err(PipeError::unavailable)?;
+    let no_connectors = ConnectorTypes { sources: &[], sinks: &[] };
+    let mut store = PipeStore::without_statuses(client);
+    match Box::pin(store.change(&Change::Reset(pipe.to_owned()), no_connectors)).await {
+        Ok(_) => {}
+        // The user of `keld pipe run` may lack access. Without notes, no destination has positions.
+        Err(StoreError::Client(error)) if error.is_topic_denied() => {
+            let committed = Admin::new(client.clone()).list_group_offsets(group, None).await?;
+            if committed.into_values().flatten().any(|commit| !commit.metadata.is_empty()) {
+                return Err(error.into());
+            }
+        }
+        Err(error) => return Err(PipeError::unavailable(error)),
+    }
     if !has_group {
         return Ok(());
     }

@@ -31,6 +31,16 @@ pub trait PipeAuthorizer: Send + Sync + Debug {
     fn current(&self, owner: &Principal, login: &Login) -> Result<CurrentGroups, OwnerGone>;
 }
 
+/// Whether a pipe with this `ownership` may read `topic`.
+pub fn owner_may_read(
+    authorizer: &Arc<dyn PipeAuthorizer>,
+    ownership: Option<&Ownership>,
+    topic: &str,
+) -> bool {
+    let permissions = OwnerPermissions::new(authorizer, ownership);
+    permissions.check_owner("").and_then(|()| permissions.check(AclOperation::Read, topic)).is_ok()
+}
+
 /// The permissions of one pipe. The default allows everything that the pipe's client may do.
 #[derive(Debug, Default)]
 pub(crate) struct OwnerPermissions {

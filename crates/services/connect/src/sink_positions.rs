@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 
 use keld_client::{ConsumerRecord, OffsetAndMetadata};
-use keld_pipes::TopicOrigin;
-use keld_types::{Offset, TopicPartition};
+use keld_pipes::{PipeProgress, TopicOrigin};
+use keld_types::{Offset, TopicId, TopicName, TopicPartition};
 
 pub(crate) type Offsets = BTreeMap<TopicPartition, OffsetAndMetadata>;
 
@@ -19,13 +19,60 @@ pub(crate) fn position_note(topic_id: &str, next: i64) -> String {
     format!("{topic_id} {next}")
 }
 
-/// The origins of former mirror topics, by topic.
-pub(crate) type TopicOrigins = BTreeMap<String, TopicOrigin>;
+/// Names the logs to which the positions of one pipe refer, and relates them to earlier ones.
+///
+/// A log's ID is that of its topic, followed by `+N` in the pipe's generation N, and by `.N` after
+/// the topic's Nth truncation. A position with an unrelated ID counts as 0.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct TopicOrigins {
+    /// The origins of former mirror topics, by topic.
+    pub(crate) mirrors: BTreeMap<String, TopicOrigin>,
+    pub(crate) progress: PipeProgress,
+}
+
+impl TopicOrigins {
+    /// The ID of the log that `topic` has under the topic ID `id`.
+    pub(crate) fn log_id(&self, topic: &TopicName, id: TopicId) -> String {
+        let topic_id = id.to_string();
+        self.origin(topic.as_str(), &topic_id).id
+    }
+
+    /// The origin of the newest known log of `topic`, if that continues other logs.
+    pub(crate) fn get(&self, topic: &str) -> Option<TopicOrigin> {
+        let truncated = self.progress.truncations.iter().rfind(|it| it.topic == topic);
+        let mirrored = || self.mirrors.get(topic).map(|it| &it.id);
+        Some(self.origin(topic, truncated.map(|it| &it.topic_id).or_else(mirrored)?))
+    }
+
+    fn origin(&self, topic: &str, topic_id: &str) -> TopicOrigin {
+        let in_generation = |id: &str| match self.progress.generation {
+            0 => id.to_owned(),
+            generation => format!("{id}+{generation}"),
+        };
+        let mirror = self.mirrors.get(topic).filter(|it| it.id == topic_id);
+        let shared = mirror.into_iter().flat_map(|it| &it.shared);
+        let mut origin = TopicOrigin {
+            id: in_generation(topic_id),
+            shared: shared.map(|(id, ends)| (in_generation(id), ends.clone())).collect(),
+        };
+
+        let truncations = self.progress.truncations.iter().filter(|it| it.topic_id == topic_id);
+        for (number, truncation) in (1..).zip(truncations) {
+            let end =
+                |index| if index == truncation.partition { truncation.offset } else { i64::MAX };
+            let ends = (0..).take(truncation.partition_count).map(end).collect();
+            // The zeros keep the IDs in the order of their logs.
+            let id = format!("{}.{number:04}", in_generation(topic_id));
+            origin = TopicOrigin::new(id, origin.id.clone(), ends, Some(&origin));
+        }
+        origin
+    }
+}
 
 /// Identifies the records of a partition, whose first offsets may be those of a mirrored topic.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PartitionIdentity {
-    /// The ID of the topic. A changed ID reveals a recreated topic.
+    /// The ID of the topic's log, from [`TopicOrigins::log_id`]. It changes if the topic is recreated.
     pub(crate) topic_id: String,
     /// The offset up to which the partition equals that of a topic of another cluster, by its ID.
     shared: BTreeMap<String, i64>,
@@ -39,7 +86,7 @@ impl PartitionIdentity {
     ) -> Self {
         let origin = origins.get(partition.topic.as_str()).filter(|origin| origin.id == topic_id);
         let index = usize::try_from(partition.partition.get()).unwrap_or(usize::MAX);
-        let shared = origin.into_iter().flat_map(|origin| &origin.shared);
+        let shared = origin.iter().flat_map(|origin| &origin.shared);
         let shared =
             shared.filter_map(|(id, ends)| Some((id.clone(), *ends.get(index)?))).collect();
         Self { topic_id, shared }
@@ -77,6 +124,11 @@ impl SinkPositions {
         }
     }
 
+    /// The offsets that are known to be committed.
+    pub(crate) fn committed(&self) -> &Offsets {
+        &self.committed
+    }
+
     /// The metadata of the last offset that is known to be committed for `partition`.
     pub(crate) fn committed_note(&self, partition: &TopicPartition) -> Option<&str> {
         self.committed.get(partition).map(|committed| committed.metadata.as_str())
@@ -108,8 +160,8 @@ impl SinkPositions {
         let skippable = positions.into_iter().filter_map(|(partition, position)| {
             let committed = self.committed.get(&partition)?;
             let is_written = self.received.get(&partition).is_none_or(|it| *it <= committed.offset);
-            let commit = OffsetAndMetadata { offset: position.offset, ..committed.clone() };
-            (is_written && position.offset > committed.offset).then_some((partition, commit))
+            let commit = OffsetAndMetadata { metadata: committed.metadata.clone(), ..position };
+            (is_written && commit.offset > committed.offset).then_some((partition, commit))
         });
         skippable.collect()
     }
@@ -117,7 +169,8 @@ impl SinkPositions {
 
 #[cfg(test)]
 mod tests {
-    use keld_types::{PartitionIndex, TopicName};
+    use keld_pipes::Truncation;
+    use keld_types::PartitionIndex;
 
     use super::*;
 
@@ -126,7 +179,8 @@ mod tests {
         let partition = TopicPartition::new(TopicName::new("t"), PartitionIndex::new(1));
         let second = TopicOrigin::new("b".into(), "a".into(), vec![0, 7], None);
         let third = TopicOrigin::new("c".into(), "b".into(), vec![0, 9], Some(&second));
-        let origins = TopicOrigins::from([("t".to_owned(), third)]);
+        let mirrors = [("t".to_owned(), third)].into();
+        let origins = TopicOrigins { mirrors, ..TopicOrigins::default() };
 
         let identity = PartitionIdentity::new(&partition, "c".into(), &origins);
         let notes = ["a 5", "a 20", "b 20", "c 20", "x 20", ""];
@@ -137,11 +191,40 @@ mod tests {
     }
 
     #[test]
+    fn a_position_ends_at_a_truncation_of_its_partition_and_at_a_reset() {
+        let (topic, id) = (TopicName::new("t"), TopicId::ZERO);
+        let position = |origins: &TopicOrigins, index, note: &str| {
+            let partition = TopicPartition::new(topic.clone(), PartitionIndex::new(index));
+            PartitionIdentity::new(&partition, origins.log_id(&topic, id), origins).position(note)
+        };
+        let mut origins = TopicOrigins::default();
+        let first = position_note(&origins.log_id(&topic, id), 9);
+        let truncation = |offset| Truncation {
+            topic_id: id.to_string(),
+            topic: topic.to_string(),
+            partition_count: 2,
+            partition: 1,
+            offset,
+            leader_epoch: 0,
+        };
+
+        origins.progress.truncations.push(truncation(4));
+        let second = position_note(&origins.log_id(&topic, id), 9);
+        assert_eq!([0, 1].map(|index| position(&origins, index, &first)), [9, 4]);
+        assert_eq!(position(&origins, 1, &second), 9);
+
+        origins.progress.truncations.push(truncation(6));
+        assert_eq!([&first, &second].map(|note| position(&origins, 1, note)), [4, 6]);
+
+        origins.progress.generation = 1;
+        assert_eq!([&first, &second].map(|note| position(&origins, 0, note)), [0, 0]);
+    }
+
+    #[test]
     fn only_offsets_without_records_are_skipped() {
         let partition = TopicPartition::new(TopicName::new("t"), PartitionIndex::new(0));
         let at = |offset, metadata: &str| {
-            let commit =
-                OffsetAndMetadata { offset: Offset::new(offset), metadata: metadata.into() };
+            let commit = OffsetAndMetadata::new(Offset::new(offset), metadata);
             Offsets::from([(partition.clone(), commit)])
         };
         let mut positions = SinkPositions::default();

@@ -5,6 +5,7 @@
 
 mod dead_letter_writes;
 mod retries;
+mod rewinds;
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -12,8 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use keld_client::{
-    ClientError, Consumer, ConsumerRecord, OffsetAndMetadata, Producer, RebalanceEvent,
-    RewindCause, SharedLog,
+    ClientError, Consumer, ConsumerRecord, OffsetAndMetadata, Producer, RebalanceEvent, SharedLog,
 };
 use keld_env::Monotonic;
 use keld_pipes::change_event::{SnapshotMark, snapshot_end};
@@ -25,11 +25,11 @@ use crate::connector_traits::{Batch, Review, Sink, WriteOutcome};
 use crate::database_copy::failed_tables::FailedTables;
 use crate::database_copy::schema_follower::SchemaFollower;
 use crate::dead_letters::DeadLetter;
-use crate::input_gaps::GapRecorder;
+use crate::input_guard::InputGuard;
 use crate::lookup_table_loader::Lookups;
 use crate::output_topics::Topics;
 use crate::pipe_context::{
-    GroupWait, LEAVE_TIMEOUT, PipeContext, consume, consumed_item, group_id,
+    GroupWait, LEAVE_TIMEOUT, PipeContext, committed_offsets, consume, consumed_item, group_id,
 };
 use crate::pipe_error::PipeError;
 use crate::schema_decoding::RecordDecoder;
@@ -61,7 +61,7 @@ struct SinkRunner<'a> {
     positions: SinkPositions,
     /// Whether the status shows a warning from [`Sink::review`].
     has_sink_warning: bool,
-    gaps: GapRecorder<'a>,
+    inputs: InputGuard<'a>,
     failed: FailedTables<'a>,
     schemas: SchemaFollower,
     slice: TimeSlice,
@@ -95,7 +95,7 @@ pub(crate) async fn drain(
         deferred: BTreeMap::new(),
         positions: SinkPositions::default(),
         has_sink_warning: false,
-        gaps: GapRecorder::new(job),
+        inputs: InputGuard::new(job),
         failed: FailedTables::new(job),
         schemas: SchemaFollower::default(),
         slice: TimeSlice::default(),
@@ -127,14 +127,11 @@ impl SinkRunner<'_> {
         loop {
             self.resume_deferred();
             let mut records = self.consumer.poll(POLL).await?;
-            self.gaps.check_resets(self.consumer.take_out_of_range()).await?;
-            let recreated = self.take_recreated(&mut records)?;
-            self.positions.record_poll(&records);
             group_wait.update(&self.consumer);
             self.take_partitions().await?;
-            if !recreated.is_empty() {
-                self.start_over(&recreated).await?;
-            }
+            self.follow_rewinds(&mut records).await?;
+            self.inputs.screen(&mut self.consumer, &mut records).await?;
+            self.positions.record_poll(&records);
             for batch in batches(records) {
                 if !self.carry(batch).await? {
                     // After a rebalance, the remaining records are redelivered to their new owners.
@@ -149,47 +146,9 @@ impl SinkRunner<'_> {
                 if !offsets.is_empty() {
                     self.commit_offsets(offsets).await;
                 }
+                self.inputs.note_progress(&self.consumer, self.positions.committed());
             }
         }
-    }
-
-    /// Returns the partitions whose topic was recreated. Their `records` are removed and read again
-    /// once the sink has started over.
-    fn take_recreated(
-        &mut self,
-        records: &mut Vec<ConsumerRecord>,
-    ) -> Result<Vec<TopicPartition>, ClientError> {
-        let mut recreated = Vec::new();
-        for rewind in self.consumer.take_rewinds() {
-            if rewind.cause == RewindCause::Recreated {
-                self.consumer.seek(&rewind.partition, rewind.offset)?;
-                recreated.push(rewind.partition);
-            }
-        }
-        records.retain(|record| !recreated.contains(&record.partition));
-        Ok(recreated)
-    }
-
-    /// Makes the sink begin `partitions` anew, because their topic was recreated.
-    async fn start_over(&mut self, partitions: &[TopicPartition]) -> Result<(), PipeError> {
-        // An offset of the old topic may have been committed since, and the flush below can fail.
-        self.positions.forget(partitions);
-        for partition in partitions {
-            self.commit(partition.clone(), Offset::ZERO, String::new()).await;
-        }
-
-        let _wait = self.wait_for_sink();
-        let mut safe = self.sink.settle(true).await?;
-        safe.retain(|(partition, _)| !partitions.contains(partition));
-        if !safe.is_empty() {
-            self.commit_settled(safe).await;
-        }
-
-        self.sink.leave(partitions);
-        for partition in partitions {
-            self.sink.begin(partition, "").await?;
-        }
-        Ok(())
     }
 
     /// Starts timing a call to the sink, so that the pipe's status reports a stall if the call
@@ -268,7 +227,7 @@ impl SinkRunner<'_> {
     async fn rewind(&mut self, partition: TopicPartition, offset: Offset) -> Result<(), PipeError> {
         let log = SharedLog::new(&self.job.worker.client, partition.clone());
         let start = log.start().await?;
-        if start > offset && !self.gaps.is_repairable(&partition).await? {
+        if start > offset && !self.inputs.gaps.is_repairable(&partition).await? {
             return Err(PipeError::data(format!(
                 "the destination is back at offset {offset} of {partition}, but the topic starts \
                  at offset {start}: restore a later state of the destination, or accept the gap: \
@@ -282,7 +241,7 @@ impl SinkRunner<'_> {
             pipe = self.job.pipe.name,
             "the destination is back at offset {offset} of {partition}: writing the later records again"
         );
-        Box::pin(self.gaps.record(&partition, offset..start)).await?;
+        Box::pin(self.inputs.gaps.record(&partition, offset..start)).await?;
         // The destination may also have lost tables and columns that no record reveals.
         self.schemas = SchemaFollower::default();
         let offset = offset.max(start);
@@ -293,14 +252,14 @@ impl SinkRunner<'_> {
 
     /// Commits an offset to the pipe's consumer group, with a note from the sink as its metadata.
     async fn commit(&mut self, partition: TopicPartition, offset: Offset, metadata: String) {
-        self.commit_offsets([(partition, OffsetAndMetadata { offset, metadata })].into()).await;
+        self.commit_offsets([(partition, OffsetAndMetadata::new(offset, metadata))].into()).await;
     }
 
     /// Commits the offsets that [`Sink::settle`] returned.
     async fn commit_settled(&mut self, safe: Vec<(TopicPartition, Offset)>) {
         let with_note = |(partition, offset): (TopicPartition, Offset)| {
             let metadata = self.sink.settled_note(&partition);
-            (partition, OffsetAndMetadata { offset, metadata })
+            (partition, OffsetAndMetadata::new(offset, metadata))
         };
         let offsets = safe.into_iter().map(with_note).collect();
         self.commit_offsets(offsets).await;
@@ -326,29 +285,21 @@ impl SinkRunner<'_> {
                 RebalanceEvent::Revoked(partitions) | RebalanceEvent::Lost(partitions) => {
                     self.sink.leave(&partitions);
                     self.positions.revoke(&partitions);
+                    self.inputs.revoke(&partitions);
                     partitions.iter().for_each(|partition| self.failed.remove(&partition.topic));
                     self.deferred.retain(|partition, _| !partitions.contains(partition));
                     self.job.report.warn("");
                     continue;
                 }
             };
-            let committed = self.consumer.committed(&partitions).await;
-            let committed = committed?;
-            let mut unread = Vec::new();
+            let committed = committed_offsets(&self.consumer, &partitions).await?;
+            Box::pin(self.inputs.assign(&partitions, &committed)).await?;
             for partition in &partitions {
-                let known = committed.get(partition).and_then(|known| known.as_ref().ok());
-                let note = known.map_or("", |known| &known.metadata);
-                let start = known.filter(|known| known.offset.get() >= 0).map(|known| {
-                    let offset =
-                        OffsetAndMetadata { offset: known.offset, metadata: note.to_owned() };
-                    (partition.clone(), offset)
-                });
-                unread.extend(start.is_none().then(|| partition.clone()));
-                self.positions.record_commit(start.into_iter().collect());
+                let note = committed.get(partition).map_or("", |known| &known.metadata);
                 let _wait = self.wait_for_sink();
                 self.sink.begin(partition, note).await?;
             }
-            Box::pin(self.gaps.check_new(unread)).await?;
+            self.positions.record_commit(committed);
         }
         Ok(is_changed)
     }
@@ -465,7 +416,7 @@ impl SinkRunner<'_> {
         if let Some(metadata) = self.sink.undo_note(&batch.partition).await?
             && self.positions.committed_note(&batch.partition) != Some(metadata.as_str())
         {
-            let offset = OffsetAndMetadata { offset: start, metadata };
+            let offset = OffsetAndMetadata::new(start, metadata);
             let offsets = Offsets::from([(batch.partition.clone(), offset)]);
             self.consumer.commit_offsets(&offsets).await?;
             self.positions.record_commit(offsets);

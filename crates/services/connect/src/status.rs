@@ -120,6 +120,8 @@ struct Progress {
     difference: Option<Problem>,
     /// Why tables are set aside.
     isolation: Option<Problem>,
+    /// The gap in the input before which the pipe has stopped.
+    gap: Option<Problem>,
 }
 
 #[derive(Clone, Debug)]
@@ -158,6 +160,7 @@ impl Progress {
         let last_error = self.last_error.clone().filter(|_| now < self.probation_end);
         last_error
             .or(stalled)
+            .or_else(|| self.gap.clone())
             .or_else(|| self.isolation.clone())
             .or_else(|| self.difference.clone())
     }
@@ -320,6 +323,11 @@ impl StatusReporter {
     /// Sets or clears the reason why the pipe has set tables or directories aside.
     pub(crate) fn isolates(&self, reason: Option<String>) {
         self.set_problem(&mut self.progress().isolation, reason);
+    }
+
+    /// Sets or clears the gap in the input that neither a snapshot nor the user has resolved.
+    pub(crate) fn lacks_input(&self, reason: Option<String>) {
+        self.set_problem(&mut self.progress().gap, reason);
     }
 
     fn set_problem(&self, slot: &mut Option<Problem>, reason: Option<String>) {

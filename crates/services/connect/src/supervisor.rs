@@ -5,22 +5,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use keld_client::ClientError;
 use keld_pipes::{Pipe, PipeDirection, RestartBackoff};
 use keld_transport::timer;
 use tokio::sync::watch;
 
-use crate::config_store::PipeStore;
 use crate::connector_traits::{SinkContext, SourceContext};
 use crate::connector_types::{sink, source};
 use crate::database_copy::{input_monitor, ordered};
 use crate::file_placement;
-use crate::input_checkpoints;
 use crate::kept_tls;
 use crate::leader_election::run_as_leader;
 use crate::lookup_table_loader::Lookups;
 use crate::pipe_context::PipeContext;
 use crate::pipe_error::PipeError;
+use crate::pipe_progress;
 use crate::sink_positions::TopicOrigins;
 use crate::sink_runner::drain;
 use crate::source_writer::SourceWriter;
@@ -174,29 +172,16 @@ async fn once(job: &PipeContext) -> Option<PipeError> {
         Err(reason) => return Some(reason),
     };
     let job = &PipeContext { pipe, ..job.clone() };
-    let origins = match job.end.run_until_cancelled(topic_origins(job)).await? {
+    let origins = match job.end.run_until_cancelled(Box::pin(pipe_progress::load(job))).await? {
         Ok(origins) => Arc::new(origins),
-        Err(error) => return Some(error.into()),
+        Err(error) => return Some(error),
     };
     let lookups = Arc::new(Lookups::new(&job.pipe, &job.report.matches));
     tokio::select! {
         biased;
         Err(error) = lookups.keep(&job.worker.client) => Some(error.into()),
         never = Box::pin(input_monitor::run(job, &origins)) => match never {},
-        never = Box::pin(input_checkpoints::run(job)) => match never {},
         ended = carry(job, &lookups, &origins) => ended,
-    }
-}
-
-/// Reads which topics were mirrors. The user of `keld pipe run` need not have access to them.
-async fn topic_origins(job: &PipeContext) -> Result<TopicOrigins, ClientError> {
-    if matches!(job.pipe.way, PipeDirection::In { .. }) || job.pipe.target_topic().is_some() {
-        return Ok(TopicOrigins::new());
-    }
-    let mut store = PipeStore::without_statuses(&job.worker.client);
-    match Box::pin(store.catch_up(Duration::ZERO)).await {
-        Err(error) if !error.is_topic_denied() => Err(error),
-        _ => Ok(store.state().origins.clone()),
     }
 }
 

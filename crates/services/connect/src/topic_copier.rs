@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::time::Duration;
 
-use keld_client::{Consumer, ConsumerRecord, ProducerRecord, RebalanceEvent, Schemas};
+use keld_client::{Consumer, ConsumerRecord, ProducerRecord, RebalanceEvent, RewindCause, Schemas};
 use keld_pipes::{Counts, Item, Options, Payload, Transform, TypeHeaders};
 use keld_record::Header;
 use keld_schemas::{Leaf, Readable, TypeTree};
@@ -17,10 +17,12 @@ use keld_security::acl::AclOperation;
 use keld_types::{PartitionIndex, TopicName, TopicPartition};
 
 use crate::dead_letters::DeadLetter;
-use crate::input_gaps::GapRecorder;
+use crate::input_guard::InputGuard;
 use crate::lookup_table_loader::Lookups;
 use crate::output_topics::Topics;
-use crate::pipe_context::{GroupWait, LEAVE_TIMEOUT, PipeContext, consume, consumed_item};
+use crate::pipe_context::{
+    GroupWait, LEAVE_TIMEOUT, PipeContext, committed_offsets, consume, consumed_item,
+};
 use crate::pipe_error::PipeError;
 use crate::pipe_transactions::{Consumed, PipeTransactions};
 use crate::schema_decoding::{
@@ -82,21 +84,35 @@ impl TopicCopier<'_> {
             PipeTransactions::init(&worker.client, report, id, TRANSACTION_TIMEOUT).await?;
         report.opened();
         self.lookups.ready().await;
-        let mut gaps = GapRecorder::new(self.job);
+        let mut inputs = InputGuard::new(self.job);
         let mut group_wait = GroupWait::new(report);
         let mut committed = BTreeMap::new();
         loop {
-            let records = consumer.poll(POLL_TIMEOUT).await?;
+            let mut records = consumer.poll(POLL_TIMEOUT).await?;
             group_wait.update(consumer);
-            gaps.check_resets(consumer.take_out_of_range()).await?;
-            // Nothing is buffered between polls, so a revocation needs no action.
+            // Nothing is buffered between polls, so neither a revocation nor a truncation loses a record.
             for event in consumer.take_events() {
-                let RebalanceEvent::Assigned(mut partitions) = event else { continue };
-                let known = consumer.committed(&partitions).await?;
-                partitions
-                    .retain(|it| !matches!(known.get(it), Some(Ok(at)) if at.offset.get() >= 0));
-                Box::pin(gaps.check_new(partitions)).await?;
+                match event {
+                    RebalanceEvent::Assigned(partitions) => {
+                        let known = committed_offsets(consumer, &partitions).await?;
+                        Box::pin(inputs.assign(&partitions, &known)).await?;
+                    }
+                    RebalanceEvent::Revoked(partitions) | RebalanceEvent::Lost(partitions) => {
+                        inputs.revoke(&partitions);
+                    }
+                }
             }
+            let rewinds = consumer.take_rewinds().into_iter();
+            let recreated = rewinds.filter(|it| it.cause == RewindCause::Recreated);
+            let recreated: Vec<TopicPartition> = recreated.map(|it| it.partition).collect();
+            if !recreated.is_empty() {
+                Box::pin(inputs.start_over(&recreated)).await?;
+            }
+            inputs.screen(consumer, &mut records).await?;
+            if records.is_empty() {
+                inputs.note_progress(consumer, &committed);
+            }
+
             // Offsets also advance without records, past transaction markers and aborted records.
             let offsets = consumer.next_offsets();
             if records.is_empty() && (offsets.is_empty() || offsets == committed) {

@@ -59,6 +59,8 @@ struct RunningPipe {
     declared: PipeDefinition,
     /// Whether `sink.transactions=auto` was turned on.
     is_ordered: bool,
+    /// The revision of its stored progress.
+    revision: u64,
     ownership: Option<Ownership>,
     permissions: Arc<OwnerPermissions>,
     report: Arc<StatusReporter>,
@@ -212,7 +214,8 @@ async fn follow(worker: WorkerContext, authorizer: Arc<dyn PipeAuthorizer>, runn
         pipes.retain(|name, one| {
             let stays = wanted.get(name).is_some_and(|declared| **declared == one.declared)
                 && sources.orders(one.declared.chosen()) == one.is_ordered
-                && state.owners.get(name) == one.ownership.as_ref();
+                && state.owners.get(name) == one.ownership.as_ref()
+                && state.progress.get(name).map_or(0, |it| it.revision) == one.revision;
             if !stays {
                 one.end.cancel();
                 is_changed = true;
@@ -267,6 +270,7 @@ async fn follow(worker: WorkerContext, authorizer: Arc<dyn PipeAuthorizer>, runn
                 RunningPipe {
                     declared: declared.clone(),
                     is_ordered,
+                    revision: state.progress_of(name).revision,
                     ownership,
                     permissions,
                     report,

@@ -18,23 +18,48 @@ pub struct InputGap {
     /// For the copy of a captured table, its newest snapshot when the gap was found. Any later one
     /// repairs the copy.
     pub snapshot: Option<i64>,
-    /// Whether the pipe may have read the records, which only its lost offsets could show.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub is_uncertain: bool,
+    /// How the records were lost.
+    #[serde(skip_serializing_if = "GapCause::is_deletion")]
+    pub cause: GapCause,
 }
 
-/// The offsets that a pipe has reached at least. Unlike those of its group, they do not expire.
+/// How a pipe has lost records.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum GapCause {
+    /// Retention, a trim or an erasure has deleted them.
+    #[default]
+    Deletion,
+    /// Compaction removes the tombstones among them.
+    Compaction,
+    /// The topic was recreated, and the earlier one may have had unread records.
+    RecreatedUnread,
+    /// The topic was recreated, and the target still has the earlier one's keys.
+    RecreatedKeyed,
+}
+
+/// The first offsets of one topic that a pipe needs.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct InputCheckpoint {
+pub struct InputStart {
     /// The ID of the topic.
     pub topic_id: String,
     /// The offsets by partition. A missing partition is at 0.
     pub offsets: BTreeMap<i32, i64>,
 }
 
-/// The checkpoints of one pipe, by topic.
-pub type InputCheckpoints = BTreeMap<String, InputCheckpoint>;
+/// The starts of one pipe, by topic.
+pub type InputStarts = BTreeMap<String, InputStart>;
+
+impl GapCause {
+    fn is_deletion(&self) -> bool {
+        *self == Self::Deletion
+    }
+
+    fn is_recreation(self) -> bool {
+        matches!(self, Self::RecreatedUnread | Self::RecreatedKeyed)
+    }
+}
 
 impl InputGap {
     /// Adds `found`, unless it is known. A repaired gap so stays repaired if it is found again.
@@ -42,13 +67,24 @@ impl InputGap {
         if self.topic_id != found.topic_id {
             return self.clone_from(found);
         }
+        if found.cause.is_recreation() {
+            self.cause = found.cause;
+        }
         for (partition, range) in &found.offsets {
             if self.offsets.get(partition).is_none_or(|(_, end)| *end < range.1) {
                 self.offsets.insert(*partition, *range);
                 self.snapshot = found.snapshot;
-                self.is_uncertain = found.is_uncertain;
+                if !self.cause.is_recreation() {
+                    self.cause = found.cause;
+                }
             }
         }
+    }
+
+    /// Whether a pipe at `position` in `partition` has yet to pass the gap.
+    pub fn is_ahead_of(&self, partition: i32, position: i64) -> bool {
+        self.cause.is_recreation()
+            || self.offsets.get(&partition).is_some_and(|(_, end)| position < *end)
     }
 
     /// Describes the gap in `topic`.
@@ -62,13 +98,22 @@ impl InputGap {
         let more = self.offsets.len() - ranges.len();
         ranges.extend((more > 0).then(|| format!("some of {more} more partitions")));
         let ranges = ranges.join(" and ");
-        if self.is_uncertain {
-            return format!(
-                "the pipe's committed offsets have expired or were deleted, and it may not have \
-                 read the deleted offsets {ranges}"
-            );
+        match self.cause {
+            GapCause::Deletion => {
+                format!("offsets {ranges} were deleted before the pipe read them")
+            }
+            GapCause::Compaction => {
+                format!("compaction removes unread tombstones among offsets {ranges}")
+            }
+            GapCause::RecreatedUnread => {
+                format!(
+                    "topic {topic} was recreated, and the pipe may not have read all of the old one"
+                )
+            }
+            GapCause::RecreatedKeyed => {
+                format!("topic {topic} was recreated, and the target still has the old one's keys")
+            }
         }
-        format!("offsets {ranges} were deleted before the pipe read them")
     }
 }
 
@@ -87,7 +132,7 @@ mod tests {
                 topic_id: id.to_owned(),
                 offsets,
                 snapshot: Some(snapshot),
-                is_uncertain: false,
+                cause: GapCause::Deletion,
             });
             assert_eq!(gap.snapshot, Some(expected), "{id} {end}");
         }

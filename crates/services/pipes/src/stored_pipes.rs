@@ -6,7 +6,8 @@
 //! | `deleted/NAME/OWNER` | the [`PipeHistory`] of that user's deleted pipes of this name |
 //! | `resync/NAME/TOPIC` | the ID of the newest request to read the table of that topic again |
 //! | `gap/NAME/TOPIC` | the [`InputGap`] of the pipe in that topic |
-//! | `checkpoints/NAME` | the pipe's [`InputCheckpoints`] |
+//! | `checkpoints/NAME` | the pipe's [`InputStarts`] |
+//! | `progress/NAME` | the [`PipeProgress`] of the pipes of this name |
 //! | `former-owner/NAME` | the principal that owned the deleted pipe |
 //! | `origin/TOPIC` | the [`TopicOrigin`] of a former mirror that a sink reads |
 //! | `classes` | the `settings` of the event classes |
@@ -18,6 +19,7 @@
 mod access;
 mod histories;
 mod placement;
+mod progress;
 mod redaction;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,12 +32,13 @@ use crate::chosen_settings::Settings;
 use crate::class_topics::Configs;
 use crate::error::{ChangeError, UnreadableRecord};
 use crate::event_priority_class::Classes;
-use crate::input_gap::{InputCheckpoints, InputGap};
+use crate::input_gap::{InputGap, InputStarts};
 use crate::pipe::{ConnectorTypes, Pipe};
 use crate::pipe_activity::Activity;
 use crate::pipe_definition::PipeDefinition;
 use crate::pipe_history::PipeHistory;
 use crate::pipe_owner::{OWNER_SETTING, Owner, Ownership, Requester};
+use crate::pipe_progress::{PendingRename, PipeProgress, Truncation};
 use crate::table_status::TableStatuses;
 
 /// The compacted single-partition topic that stores pipe configurations and statuses.
@@ -64,8 +67,10 @@ pub struct State {
     pub resyncs: BTreeMap<(String, String), i64>,
     /// The records that pipes have missed, by pipe name and then by topic.
     pub gaps: BTreeMap<String, BTreeMap<String, InputGap>>,
-    /// The offsets that pipes have reached at least, by pipe name.
-    pub checkpoints: BTreeMap<String, InputCheckpoints>,
+    /// The offsets at which pipes began to read their topics, by pipe name.
+    pub starts: BTreeMap<String, InputStarts>,
+    /// What the positions of pipes refer to, by pipe name.
+    pub progress: BTreeMap<String, PipeProgress>,
     /// The origins of former mirror topics, by topic.
     pub origins: BTreeMap<String, TopicOrigin>,
     /// The event classes.
@@ -201,10 +206,27 @@ pub enum Change {
         /// The missed records.
         gap: InputGap,
     },
-    /// Forgets the gaps of the named pipe.
-    AcceptGaps(String),
-    /// Replaces the checkpoints of the named pipe.
-    Checkpoints(String, InputCheckpoints),
+    /// Forgets the gaps of the named pipe, and lets it continue at these log start offsets.
+    AcceptGaps(String, InputStarts),
+    /// Stores where the named pipe begins to read topics that it has not read yet.
+    Starts(String, InputStarts),
+    /// Stores that inputs of the named pipe were truncated.
+    Truncated(String, Vec<Truncation>),
+    /// Ties the named pipe's progress to its target. The offsets of another target are deleted first.
+    AdoptTarget(String),
+    /// Ends the positions that the destination of the named pipe stores. The pipe need not exist.
+    Reset(String),
+    /// Stores the generation that the named pipe had in another cluster.
+    ImportGeneration(String, u32),
+    /// Pauses the named pipe for the rename of a topic.
+    BeginRename(String, PendingRename),
+    /// Ends that pause.
+    EndRename {
+        /// The pipe's name.
+        pipe: String,
+        /// Whether the topic has its new name, which the pipe then gets too.
+        has_moved: bool,
+    },
     /// Stores a pipe of another cluster, paused and with its owner.
     Import {
         /// The pipe's name.
@@ -361,10 +383,6 @@ fn status_key(pipe: &str, node: &str) -> Vec<u8> {
     format!("status/{pipe}/{node}").into_bytes()
 }
 
-fn gap_key(pipe: &str, topic: &str) -> Vec<u8> {
-    format!("gap/{pipe}/{topic}").into_bytes()
-}
-
 fn resync_key(pipe: &str, topic: &str) -> Vec<u8> {
     format!("resync/{pipe}/{topic}").into_bytes()
 }
@@ -445,10 +463,16 @@ impl State {
                 self.class_topics.remove(name);
             }
             ("checkpoints", Some(value)) => {
-                self.checkpoints.insert(name.to_owned(), decode(key, value)?);
+                self.starts.insert(name.to_owned(), decode(key, value)?);
             }
             ("checkpoints", None) => {
-                self.checkpoints.remove(name);
+                self.starts.remove(name);
+            }
+            ("progress", Some(value)) => {
+                self.progress.insert(name.to_owned(), decode(key, value)?);
+            }
+            ("progress", None) => {
+                self.progress.remove(name);
             }
             ("origin", Some(value)) => {
                 self.origins.insert(name.to_owned(), decode(key, value)?);
@@ -627,9 +651,34 @@ impl State {
             Change::Gap { pipe, topic, gap } => {
                 declared(pipe).map(|_| self.add_gap(pipe, topic, gap))
             }
-            Change::AcceptGaps(name) => declared(name).map(|_| self.delete_gaps(name)),
-            Change::Checkpoints(name, new) => {
-                declared(name).map(|_| self.set_checkpoints(name, new))
+            Change::AcceptGaps(name, starts) => {
+                declared(name).map(|_| self.accept_gaps(name, starts))
+            }
+            Change::Starts(name, starts) => declared(name).map(|_| self.add_starts(name, starts)),
+            Change::Truncated(name, found) => Ok(self.add_truncations(name, found)),
+            Change::AdoptTarget(name) => {
+                let (settings, known) = (&declared(name)?.settings, self.progress_of(name));
+                Ok(match known.has_other_target(settings) {
+                    true => self.start_over(name, &known.adopted(settings)),
+                    false => self.set_progress(name, &known.adopted(settings)),
+                })
+            }
+            Change::BeginRename(name, rename) => {
+                let mut progress = self.progress_of(name);
+                progress.pending_rename = Some(rename.clone());
+                let pause = paused(name, true, self.stopped.contains(name))?;
+                Ok([pause, self.set_progress(name, &progress)].concat())
+            }
+            Change::EndRename { pipe, has_moved } => {
+                let (changed, progress) =
+                    self.after_rename(pipe, declared(pipe)?, *has_moved, kinds);
+                let definition = rewritten(pipe, &changed, self.stopped.contains(pipe));
+                Ok([definition, self.set_progress(pipe, &progress)].concat())
+            }
+            Change::Reset(name) => Ok(self.start_over(name, &self.progress_of(name).reset())),
+            Change::ImportGeneration(name, generation) => {
+                let progress = PipeProgress { generation: *generation, ..self.progress_of(name) };
+                Ok(self.set_progress(name, &progress))
             }
             Change::Delete(name) => declared(name).map(|_| self.delete_pipe(name, kinds)),
             Change::Classes(settings) => {
@@ -658,33 +707,16 @@ impl State {
             let principal = self.owner_of(name).unwrap_or_default().to_owned();
             (format!("former-owner/{name}").into_bytes(), encode(&principal))
         });
+        let known = self.progress_of(name);
+        let progress = PipeProgress { is_deleted: known.target.is_some(), ..known };
         [(format!("pipe/{name}").into_bytes(), None)]
             .into_iter()
             .chain(self.keep_history(name, kinds))
             .chain(former_owner)
             .chain(statuses)
             .chain(resyncs)
-            .chain(self.delete_gaps(name))
-            .chain(self.set_checkpoints(name, &InputCheckpoints::new()))
+            .chain(self.start_over(name, &progress))
             .collect()
-    }
-
-    fn set_checkpoints(&self, pipe: &str, new: &InputCheckpoints) -> Vec<Record> {
-        let new = Some(new).filter(|it| !it.is_empty());
-        let record = || (format!("checkpoints/{pipe}").into_bytes(), new.and_then(encode));
-        Vec::from_iter((self.checkpoints.get(pipe) != new).then(record))
-    }
-
-    fn add_gap(&self, pipe: &str, topic: &str, found: &InputGap) -> Vec<Record> {
-        let known = self.gaps.get(pipe).and_then(|gaps| gaps.get(topic));
-        let mut gap = known.cloned().unwrap_or_default();
-        gap.add(found);
-        Vec::from_iter((known != Some(&gap)).then(|| (gap_key(pipe, topic), encode(&gap))))
-    }
-
-    fn delete_gaps(&self, pipe: &str) -> Vec<Record> {
-        let topics = self.gaps.get(pipe).into_iter().flat_map(BTreeMap::keys);
-        topics.map(|topic| (gap_key(pipe, topic), None)).collect()
     }
 }
 

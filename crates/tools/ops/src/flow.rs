@@ -4,6 +4,7 @@
 
 mod graph;
 mod hidden_users;
+mod readers;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,6 +22,7 @@ use self::graph::HiddenKinds;
 pub(crate) use self::graph::sql_kind;
 pub use self::graph::{FlowGraph, FlowNode, Relation};
 pub(crate) use self::hidden_users::hidden_users;
+pub use self::readers::{DeclaredReader, ReadPermission, ReaderName, declared_readers};
 use crate::cluster::health::views::{self, Views};
 use crate::command_error::Failure;
 use crate::pipes::{self, Pipes};

@@ -184,10 +184,14 @@ pub async fn resume(admin: &Admin, name: &str) -> Result<Done, Failure> {
     Ok(Done::new(format!("pipe {name} is resumed")))
 }
 
-/// Resumes the pipe `name`, and ends the reports of the records that it has missed so far.
+/// Resumes the pipe `name` after the records that it has missed so far.
 pub async fn accept_gaps(admin: &Admin, name: &str) -> Result<Done, Failure> {
-    let had_gaps = Pipes::of(admin).change(Change::AcceptGaps(name.to_owned())).await?;
-    let gaps = if had_gaps { "its gaps are accepted" } else { "had no gaps" };
+    let pipes = Pipes::of(admin);
+    let state = pipes.state().await?;
+    let had_gaps = state.gaps.get(name).is_some_and(|gaps| !gaps.is_empty());
+    let starts = Box::pin(progress::log_starts(admin, &state, name)).await?;
+    pipes.change(Change::AcceptGaps(name.to_owned(), starts)).await?;
+    let gaps = if had_gaps { "its gaps are accepted" } else { "had reported no gaps" };
     Ok(Done::new(format!("{}, and {gaps}", resume(admin, name).await?.done)))
 }
 

@@ -51,6 +51,7 @@ pub(crate) struct NodeContext {
     pub(crate) owners: super::owners::Owners,
     /// Set soon after the start of a broker with an authorizer.
     pub(crate) pipe_guard: std::sync::OnceLock<Box<dyn super::pipe_guard::PipeGuard>>,
+    pub(crate) retention_holds: super::retention_holds::RetentionHolds,
     /// Set if the broker has an object store.
     pub(crate) remote_segments: std::sync::OnceLock<Box<dyn RemoteSegments>>,
     pub(crate) dead_letter_fences: super::dead_letter_fences::DeadLetterFences,
@@ -143,6 +144,22 @@ impl NodeContext {
             now,
             uptime: now.saturating_sub(self.opened_at),
         }
+    }
+
+    /// Looks up the pipes and views for which retention waits. Call it before deleting.
+    pub(crate) async fn survey_readers(&self) {
+        let image = self.image();
+        self.stopping
+            .run_until_cancelled(self.retention_holds.survey(&image, &*self.env.clock))
+            .await;
+    }
+
+    /// The offset from which pipes and views need `partition`, if any consumes it.
+    pub(crate) fn retention_hold(
+        &self,
+        partition: &keld_types::TopicPartition,
+    ) -> Option<super::retention_holds::Hold> {
+        self.retention_holds.hold(&self.image.load(), partition, self.env.clock.monotonic())
     }
 
     /// The wall-clock time for a timestamp from which data ages. It is the local time, unless the other
@@ -335,6 +352,7 @@ impl NodeContextWriter {
             credential_stores: Default::default(),
             owners: super::owners::Owners::default(),
             pipe_guard: std::sync::OnceLock::new(),
+            retention_holds: super::retention_holds::RetentionHolds::default(),
             recovering_object_topics: parking_lot::Mutex::default(),
             dead_letter_fences: super::dead_letter_fences::DeadLetterFences::default(),
             remote_segments: std::sync::OnceLock::new(),

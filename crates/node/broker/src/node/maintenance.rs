@@ -10,9 +10,10 @@ mod schedule;
 
 use crate::common::fatal_error::Failure;
 use crate::common::node_context::NodeContext;
+use crate::common::retention_holds::may_have_readers;
 use crate::data_plane::replicas::logs::LogDirectories;
 use crate::data_plane::replicas::partitions::PartitionTable;
-use crate::data_plane::replicas::retention::ReplicaExpiry;
+use crate::data_plane::replicas::retention::{Deletion, ReplicaExpiry};
 use crate::membership::lifecycle::Lifecycle;
 use keld_log::{LogError, PartitionLog, SegmentRemoval};
 use keld_replication::{DirtyPartitions, Partition};
@@ -21,6 +22,7 @@ use schedule::{Checks, DueTimes, NextDue, Schedule};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
+use tokio::sync::Notify;
 
 /// The interval between rounds of background log maintenance.
 const TICK: Duration = Duration::from_secs(1);
@@ -73,12 +75,15 @@ impl Maintenance {
         let mut next = clock.monotonic() + TICK;
         let first_retention = clock.monotonic() + Duration::from_millis(delay);
         let is_purging = Arc::new(AtomicBool::new(false));
+        let surveyed = Arc::new(Notify::new());
+        let mut is_surveying = false;
         loop {
-            tokio::select! {
+            let has_survey = tokio::select! {
                 biased;
                 () = self.parts.node_context.stopped() => return,
-                () = clock.sleep_until(next) => {}
-            }
+                () = surveyed.notified(), if is_surveying => true,
+                () = clock.sleep_until(next) => false,
+            };
             next = clock.monotonic() + TICK;
             let now = monotonic_ms();
             let config = self.parts.node_context.config();
@@ -90,7 +95,7 @@ impl Maintenance {
                 }
                 due
             };
-            let due = Checks {
+            let mut due = Checks {
                 checkpoint: is_due(
                     &mut last.checkpoint_ms,
                     config.replication.high_watermark_checkpoint_interval_ms.max(1),
@@ -105,6 +110,15 @@ impl Maintenance {
                     i64::from(config.transactions.producer_id_expiration_check_interval_ms).max(1),
                 ),
             };
+            // Retention runs after a survey of the readers, for which the other checks must not wait.
+            if has_survey {
+                (due.retention, is_surveying) = (true, false);
+            } else if due.retention && may_have_readers(&self.parts.node_context.image()) {
+                due.retention = false;
+                if !std::mem::replace(&mut is_surveying, true) {
+                    self.start_survey(Arc::clone(&surveyed));
+                }
+            }
             if is_due(&mut last.isr_ms, (config.replication.replica_lag_time_max_ms / 2).max(1)) {
                 self.shrink_isrs();
             }
@@ -120,6 +134,15 @@ impl Maintenance {
                     .await;
             }
         }
+    }
+
+    fn start_survey(&self, surveyed: Arc<Notify>) {
+        let node = Arc::clone(&self.parts.node_context);
+        let survey = async move {
+            node.survey_readers().await;
+            surveyed.notify_one();
+        };
+        self.parts.node_context.env.spawn.spawn("survey readers", Box::pin(survey));
     }
 
     /// Handles newly failed log directories: takes their partitions offline and notifies the
@@ -234,7 +257,7 @@ impl Maintenance {
     fn inspect_log(
         &self,
         log: &mut PartitionLog,
-        expiry: &ReplicaExpiry,
+        expiry: &ReplicaExpiry<'_>,
         checks: Checks,
         now_ms: i64,
     ) -> Inspection {
@@ -253,13 +276,13 @@ impl Maintenance {
         // The cleaner applies retention to compacted logs, to avoid conflicts with compaction.
         let is_cleaners = log.config().compact && self.parts.node_context.config().cleaner.runs();
         let deleted = match checks.retention && !is_cleaners {
-            true => log.take_segments(expiry.retention(log, now_ms), now_ms),
-            false => Ok(0),
+            true => expiry.take_segments(log, now_ms),
+            false => Ok(Deletion::default()),
         };
         let retention = match &deleted {
             Ok(_) if is_cleaners => NextDue::Never,
-            // Another broker's setting can change while this log does not.
-            Ok(_) if checks.retention && expiry.is_held_back(log, now_ms) => NextDue::Soon,
+            // Another broker's setting, or a reader's offset, can change while this log does not.
+            Ok(deletion) if deletion.is_held_back => NextDue::Soon,
             Ok(_) => log.next_deletion_ms().into(),
             Err(_) => NextDue::Soon,
         };
@@ -272,7 +295,7 @@ impl Maintenance {
         };
         let expiry = log.next_expiry_ms().into();
         let due_times = DueTimes { chore, checkpoint, retention, expiry };
-        Inspection { deleted, removal, is_flush_due, due_times }
+        Inspection { deleted: deleted.map(|it| it.segments), removal, is_flush_due, due_times }
     }
 
     /// Proposes removing lagging replicas from the ISRs of the partitions led here.

@@ -18,6 +18,7 @@ use super::task_error::TaskError;
 use super::upload::Uploader;
 use crate::common::broker_client::BrokerClient;
 use crate::common::expiry::Limit;
+use crate::common::retention_holds::{HoldLimits, Kept, Wait};
 use keld_diagnostics::FaultKind;
 use keld_env::Monotonic;
 use keld_replication::{Partition, PartitionError};
@@ -269,16 +270,49 @@ impl ReplicaTasks {
         round: &Round<'_>,
         epoch: LeaderEpoch,
     ) -> Result<RoundOutcome, TaskError> {
-        let next = || self.plan(round, |planner| planner.next_log_start()).ok().flatten();
-        if next().is_none() || InjectedBug::DeletedBeforeLogStartMoved.is_injected() {
+        let node_context = &self.remote.node_context;
+        let expired = self.plan(round, |planner| planner.next_log_start()).ok().flatten();
+        if expired.is_none() || InjectedBug::DeletedBeforeLogStartMoved.is_injected() {
+            node_context.retention_holds.set_wait(round.partition.id, Kept::Segments, None);
             return Ok(RoundOutcome::Idle);
         }
         self.remote.metadata.catch_up(round.partition.id).await?;
-        let Some(start) = next() else { return Ok(RoundOutcome::Idle) };
+        node_context.survey_readers().await;
+        let Some(start) = self.held_log_start(round).await? else { return Ok(RoundOutcome::Idle) };
         let moved =
             self.block(round.replica, move |replica| replica.advance_log_start(start, epoch));
         // An error means that the leadership or the directory is gone, which is reported elsewhere.
         Ok(if moved.await.unwrap_or(false) { RoundOutcome::Progress } else { RoundOutcome::Idle })
+    }
+
+    /// The log start that retention calls for, as far as the pipes and views have read.
+    async fn held_log_start(&self, round: &Round<'_>) -> Result<Option<Offset>, TaskError> {
+        let node = &self.remote.node_context;
+        let hold = node.retention_hold(round.replica.topic_partition());
+        let mut limits = HoldLimits::of(&node.config());
+        // Only without uploads do the held segments fill the disk.
+        if hold.is_some() && round.view.policy.copy_disabled {
+            let disk = Arc::clone(&node.env.disk);
+            let measure = move |replica: &Partition| {
+                Ok(replica.log_dir().and_then(|directory| disk.space(&directory).ok()))
+            };
+            limits = limits.on(self.block(round.replica, measure).await?);
+        }
+
+        let mut wait = None;
+        let start = self.plan(round, |planner| {
+            let retention_ms = planner.policy.retention_ms;
+            let cutoff_ms = retention_ms.map(|ms| planner.now_ms.saturating_sub_unsigned(ms));
+            planner.next_log_start_within(|expired| {
+                let end = expired.last()?.end;
+                let Some(hold) = &hold else { return Some(end) };
+                let release = hold.release(expired, limits, cutoff_ms, planner.now_ms);
+                wait = (release.kept_bytes > 0).then_some(Wait { end, bytes: release.kept_bytes });
+                release.end
+            })
+        });
+        node.retention_holds.set_wait(round.partition.id, Kept::Segments, wait);
+        Ok(start.ok().flatten())
     }
 
     async fn delete(

@@ -171,7 +171,7 @@ impl GroupShard {
         let mut length = 0;
         let mut all_expired = !self.offsets.has_open_transactions(id.as_str());
         for (topic, partitions) in self.offsets.of_group(id.as_str()).into_iter().flatten() {
-            let in_use = self.is_subscribed(id, topic);
+            let in_use = self.is_subscribed(id, topic) || self.cluster.keeps_offsets(id.as_str());
             for (partition, committed) in partitions {
                 // A tombstone would also remove what an open transaction is about to commit.
                 let expires = !in_use

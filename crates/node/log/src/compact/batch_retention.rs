@@ -49,6 +49,10 @@ pub(crate) struct FilterRules {
     /// those of a transaction can be anywhere below that offset, also after its marker.
     pub(crate) may_expire_markers: bool,
     pub(crate) delete_retention_ms: i64,
+    /// Expired tombstones from this offset on stay, because a reader still needs them.
+    pub(crate) unread_from: Offset,
+    /// The latest delete horizon at which such a tombstone counts as overdue.
+    pub(crate) overdue_until_ms: i64,
 }
 
 /// The action that compaction takes for a batch, decided from the batch header and the transaction
@@ -161,6 +165,10 @@ pub(crate) struct RecordCounts {
     /// The number of records without a key. Compaction drops them because no later record can ever
     /// replace them.
     pub(crate) keyless: u64,
+    /// The offset of the last expired tombstone that stays because it is unread.
+    pub(crate) last_unread: Option<Offset>,
+    /// The offset of the last such tombstone that is overdue.
+    pub(crate) last_overdue: Option<Offset>,
 }
 
 impl FilterRules {
@@ -322,6 +330,13 @@ impl FilterRules {
                 Some(key) => {
                     let is_newest = self.map.get(key).is_none_or(|newest| offset >= newest.offset);
                     let is_visible = !record.is_tombstone || !self.has_expired(offset, horizon);
+                    if is_newest && !is_visible && offset >= self.unread_from {
+                        counts.last_unread = Some(offset);
+                        if horizon.is_some_and(|at| at <= self.overdue_until_ms) {
+                            counts.last_overdue = Some(offset);
+                        }
+                        return true;
+                    }
                     is_newest && is_visible
                 }
                 None => {

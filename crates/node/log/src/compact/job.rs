@@ -111,6 +111,8 @@ impl Compaction {
             expirable_end: plan.end,
             may_expire_markers: true,
             delete_retention_ms: plan.config.delete_retention_ms,
+            unread_from: plan.end,
+            overdue_until_ms: i64::MIN,
         };
         Self {
             rules,
@@ -135,6 +137,14 @@ impl Compaction {
         self.rules.may_expire_markers = offset >= self.plan.first_dirty;
     }
 
+    /// Keeps the expired tombstones from `offset` on for a reader. The statistics name the last one,
+    /// and the last whose delete horizon is at or before `overdue_until_ms`. Call it before the first
+    /// step.
+    pub fn keep_unread_tombstones(&mut self, offset: Offset, overdue_until_ms: i64) {
+        self.rules.unread_from = offset;
+        self.rules.overdue_until_ms = overdue_until_ms;
+    }
+
     /// Replaces `delete.retention.ms` for the tombstones and markers that get their delete horizon in
     /// this compaction. Call it before the first step.
     pub fn keep_deletions_for(&mut self, retention_ms: i64) {
@@ -148,11 +158,13 @@ impl Compaction {
 
     /// Returns the byte and record counts of this compaction so far.
     pub fn stats(&self) -> CompactStats {
-        let RecordCounts { read, kept, keyless } = self.scratch.counts;
+        let RecordCounts { read, kept, keyless, last_unread, last_overdue } = self.scratch.counts;
         CompactStats {
             records_read: read,
             records_kept: kept,
             keyless_records: keyless,
+            last_unread_tombstone: last_unread,
+            last_overdue_tombstone: last_overdue,
             ..self.stats
         }
     }

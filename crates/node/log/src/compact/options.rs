@@ -56,6 +56,10 @@ pub struct CompactStats {
     pub records_kept: u64,
     /// The number of records that compaction dropped because they have no key.
     pub keyless_records: u64,
+    /// The offset of the last expired tombstone that was kept for a reader.
+    pub last_unread_tombstone: Option<keld_types::Offset>,
+    /// The offset of the last such tombstone that is overdue.
+    pub last_overdue_tombstone: Option<keld_types::Offset>,
     /// The number of distinct keys in the dirty (not yet compacted) range of the log.
     pub keys: u64,
     /// How full compaction's map from key to newest offset became, from 0 to 1.

@@ -27,6 +27,19 @@ pub struct Retention {
     pub end_max: Offset,
 }
 
+/// A segment that a [`Retention`] would delete.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ExpiredSegment {
+    /// The offset after its last record.
+    pub end: Offset,
+    /// Its size in bytes.
+    pub bytes: u64,
+    /// The time from which it ages.
+    pub max_timestamp_ms: i64,
+    /// The time at which it was created or loaded.
+    pub created_ms: i64,
+}
+
 impl PartitionLog {
     /// Advances the log start offset, for DeleteRecords or to follow the leader. Returns whether it
     /// moved. Rejects an offset above the high watermark.
@@ -105,6 +118,48 @@ impl PartitionLog {
     pub fn take_segments(&mut self, retention: Retention, now_ms: i64) -> Result<usize, LogError> {
         self.check_usable()?;
         self.skipping_missing_segments(|log| log.delete_by_rules(retention, now_ms))
+    }
+
+    /// The segments that [`Self::take_segments`] would delete by size or by age, oldest first.
+    pub fn expired_segments(
+        &mut self,
+        retention: Retention,
+    ) -> Result<Vec<ExpiredSegment>, LogError> {
+        self.check_usable()?;
+        if !self.damaged.is_empty()
+            || (retention.bytes, retention.expired_before_ms) == (None, None)
+        {
+            return Ok(Vec::new());
+        }
+        self.skipping_missing_segments(|log| log.find_expired(retention))
+    }
+
+    fn find_expired(&mut self, retention: Retention) -> Result<Vec<ExpiredSegment>, LogError> {
+        let bases: Vec<Offset> = self.segments.keys().copied().collect();
+        let ends = bases.iter().skip(1).copied().chain([self.log_end]);
+        let mut remaining = self.size_bytes();
+        let mut expired = Vec::new();
+        for (&base, end) in bases.iter().zip(ends) {
+            if self.high_watermark.min(retention.end_max) < end || base == end {
+                break;
+            }
+
+            let bytes = self.segment_size(base);
+            let created_ms = self.segments.get(&base).map_or(0, |segment| segment.created_ms);
+            let max_timestamp_ms = match self.load_max_timestamp(base)?.timestamp {
+                ..0 => created_ms,
+                timestamp => timestamp,
+            };
+            remaining = remaining.saturating_sub(bytes);
+            let is_expired = end <= self.log_start
+                || retention.bytes.is_some_and(|limit| remaining >= limit)
+                || retention.expired_before_ms.is_some_and(|before| max_timestamp_ms < before);
+            if !is_expired {
+                break;
+            }
+            expired.push(ExpiredSegment { end, bytes, max_timestamp_ms, created_ms });
+        }
+        Ok(expired)
     }
 
     /// Whether any file of a removed segment is due to be renamed to `.deleted` or unlinked.

@@ -20,6 +20,10 @@ pub struct LogManagerConfig {
     pub initial_task_delay_ms: i64,
     /// The free space to keep on each log directory's volume, in bytes.
     pub disk_free_min_bytes: i64,
+    /// `keld.retention.hold.bytes`: the expired bytes that a partition keeps for pipes and views.
+    pub retention_hold_bytes: i64,
+    /// `keld.retention.hold.ms`: how long it keeps them.
+    pub retention_hold_ms: i64,
     /// `keld.journal.bytes`: the size limit of each log directory's write-ahead journal, which
     /// makes small appends to many partitions durable with one disk write. 0 disables the journal.
     pub journal_bytes: i64,
@@ -46,6 +50,8 @@ impl LogManagerConfig {
                 .int("log.flush.start.offset.checkpoint.interval.ms"),
             initial_task_delay_ms: parsed.long("log.initial.task.delay.ms"),
             disk_free_min_bytes: parsed.long("keld.disk.free.min.bytes"),
+            retention_hold_bytes: parsed.long("keld.retention.hold.bytes"),
+            retention_hold_ms: parsed.long("keld.retention.hold.ms"),
             scrub_bytes_per_second: parsed.long("keld.scrub.bytes.per.second"),
             scrub_interval_ms: parsed.long("keld.scrub.interval.ms"),
             journal_bytes: match parsed.boolean("keld.disk.zeros.ahead") {

@@ -94,6 +94,13 @@ pub struct GroupOffset {
     pub metadata: String,
 }
 
+impl GroupOffset {
+    /// An offset without a leader epoch.
+    pub fn new(offset: Offset, metadata: impl Into<String>) -> Self {
+        Self { offset, leader_epoch: LeaderEpoch::NONE, metadata: metadata.into() }
+    }
+}
+
 /// The last version of OffsetFetch and OffsetCommit that names topics; later ones use ids.
 pub(crate) const OFFSETS_BY_NAME_VERSION: i16 = 9;
 

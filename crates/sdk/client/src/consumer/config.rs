@@ -122,14 +122,8 @@ pub struct ConsumerRecord {
     pub headers: Vec<Header>,
 }
 
-/// An offset to commit, with application metadata.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct OffsetAndMetadata {
-    /// The offset of the next record to consume.
-    pub offset: Offset,
-    /// An arbitrary string stored with the offset.
-    pub metadata: String,
-}
+/// An offset to commit, with its leader epoch and application metadata.
+pub type OffsetAndMetadata = crate::admin::GroupOffset;
 
 /// A consumer's group identity, which the coordinator checks when a transaction commits offsets.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -337,8 +337,8 @@ impl Consumer {
 
         match data.error_code {
             // The first response shows that the broker accepts an epoch, so ask again with the
-            // committed one before any record is returned.
-            ErrorCode::NONE
+            // committed one before any record is returned, or the position is given up.
+            ErrorCode::NONE | ErrorCode::OFFSET_OUT_OF_RANGE
                 if assigned.topic.id.is_none()
                     && id.is_some()
                     && assigned.fetched_end.is_some() =>
@@ -392,7 +392,12 @@ impl Consumer {
 
         if data.diverging_epoch.epoch >= 0 {
             assigned.fetched_end = None;
-            let offset = Offset::new(data.diverging_epoch.end_offset);
+            // The leader may have more records of that epoch than the lost log had. The last offset
+            // alone proves nothing, because a commit can have the epoch of a leader without records.
+            let leaders_end = Offset::new(data.diverging_epoch.end_offset);
+            let own_end = assigned.epochs.end_of(LeaderEpoch::new(data.diverging_epoch.epoch));
+            let own_end = own_end.filter(|end| end.next() < position);
+            let offset = own_end.map_or(leaders_end, |end| end.min(leaders_end));
             if offset >= Offset::ZERO && offset < position {
                 self.rewind(Rewind { partition, offset, cause: RewindCause::Truncated });
             }
@@ -458,11 +463,14 @@ impl Consumer {
                 match next {
                     Some(record) => {
                         assigned.leader_epoch = Some(record.leader_epoch);
+                        assigned.epochs.note(record.offset, record.leader_epoch);
                         records.push(record);
                     }
                     None => {
                         // Skipped markers may be of a later epoch than the last record.
-                        assigned.leader_epoch = buffer.end_epoch().or(assigned.leader_epoch);
+                        if let Some(epoch) = buffer.end_epoch() {
+                            assigned.note_epoch(epoch);
+                        }
                         assigned.buffer = None;
                         break;
                     }

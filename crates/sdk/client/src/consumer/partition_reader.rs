@@ -15,7 +15,10 @@ use keld_types::{
 };
 use keld_wire::messages::fetch_request::{FetchPartition, FetchTopic};
 use keld_wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use keld_wire::messages::{FetchRequest, ListOffsetsRequest};
+use keld_wire::messages::offset_for_leader_epoch_request::{
+    OffsetForLeaderPartition, OffsetForLeaderTopic,
+};
+use keld_wire::messages::{FetchRequest, ListOffsetsRequest, OffsetForLeaderEpochRequest};
 use keld_wire::{FetchFilter, Records, SkippedRecords, Str};
 use std::time::Duration;
 
@@ -392,6 +395,42 @@ impl SharedLog {
     /// Fetches the partition's log start offset.
     pub async fn start(&self) -> Result<Offset, ClientError> {
         self.offset(EARLIEST).await
+    }
+
+    /// Fetches the offset at which the records of `epoch` end in the leader's log. A position above
+    /// it, whose last record had that epoch, is in a log that was truncated (KIP-320). `None` if the
+    /// leader does not know the epoch.
+    pub fn epoch_end(
+        &self,
+        epoch: LeaderEpoch,
+    ) -> BoxFuture<'_, Result<Option<Offset>, ClientError>> {
+        let attempt = move || async move {
+            let client = &self.writer;
+            let (leader, current) = self.leader(client).await?;
+            let request = OffsetForLeaderEpochRequest {
+                replica_id: -1,
+                topics: vec![OffsetForLeaderTopic {
+                    topic: Str::from(self.partition.topic.as_str()),
+                    partitions: vec![OffsetForLeaderPartition {
+                        partition: self.partition.partition.get(),
+                        current_leader_epoch: current.get(),
+                        leader_epoch: epoch.get(),
+                        ..OffsetForLeaderPartition::default()
+                    }],
+                    ..OffsetForLeaderTopic::default()
+                }],
+                ..OffsetForLeaderEpochRequest::default()
+            };
+
+            let timeout = client.config().request_timeout;
+            let response = client.call_broker(leader, request, i16::MAX, timeout).await;
+            let topics = self.noted(client, response)?.topics;
+            let data = topics.into_iter().flat_map(|topic| topic.partitions).next();
+            let data = data.ok_or_else(|| self.silent(leader))?;
+            self.checked(client, data.error_code)?;
+            Ok((data.end_offset >= 0).then_some(Offset::new(data.end_offset)))
+        };
+        Box::pin(self.writer.retrying("OffsetForLeaderEpoch", attempt))
     }
 
     /// Whether the record at `offset` exists only in tiered storage. If so, an empty Fetch response

@@ -49,7 +49,7 @@ impl Consumer {
                     Some(Ok(offset)) => {
                         let assigned = self.assigned_mut(&partition)?;
                         assigned.position = Some(offset.offset);
-                        assigned.leader_epoch = Some(offset.leader_epoch);
+                        assigned.note_epoch(offset.leader_epoch);
                         // The leader then reports a truncation since the commit.
                         assigned.fetched_end = (offset.leader_epoch != LeaderEpoch::NONE)
                             .then_some((offset.offset, offset.leader_epoch));

@@ -51,7 +51,7 @@ impl Consumer {
 
         let record = buffer.next().ok()??;
         assigned.position = Some(buffer.position());
-        assigned.leader_epoch = Some(record.leader_epoch);
+        assigned.note_epoch(record.leader_epoch);
         Some(record)
     }
 }

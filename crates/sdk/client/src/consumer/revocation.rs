@@ -1,11 +1,10 @@
 //! The work before a consumer gives up partitions: the application's hook, and a last commit.
 
 use super::{Consumer, OffsetAndMetadata};
-use crate::admin::GroupOffset;
 use futures_util::FutureExt as _;
 use futures_util::future::Shared;
 use keld_env::BoxFuture;
-use keld_types::{LeaderEpoch, TopicPartition};
+use keld_types::TopicPartition;
 use std::collections::BTreeMap;
 use std::fmt;
 
@@ -68,9 +67,9 @@ impl Consumer {
         };
 
         let mut offsets = self.positions(|_| self.config.auto_commit);
-        for (partition, OffsetAndMetadata { offset, metadata }) in chosen {
-            let leader_epoch = LeaderEpoch::NONE;
-            offsets.insert(partition, GroupOffset { offset, leader_epoch, metadata });
+        for (partition, commit) in chosen {
+            let commit = self.with_epoch(&partition, commit);
+            offsets.insert(partition, commit);
         }
         offsets.retain(|partition, _| may_commit(partition));
         self.commit_best_effort(&offsets).await;

@@ -4,7 +4,7 @@
 //! A fetch names the topic's ID and the leader epoch of the last fetched batch, so the leader
 //! rejects a position in another log instead of serving unrelated records.
 
-use super::{Consumer, OffsetReset, PartitionState};
+use super::{Consumer, OffsetReset};
 use crate::error::{ApiError, ClientError};
 use keld_types::{ErrorCode, Offset, TopicId, TopicPartition};
 use std::sync::{Arc, Weak};
@@ -90,6 +90,7 @@ impl Consumer {
             for assigned in self.assigned.values_mut() {
                 assigned.topic = TopicIdentity::default();
                 assigned.fetched_end = None;
+                assigned.epochs.truncate(Offset::ZERO);
             }
         }
         // With KIP-848 the coordinator revokes the old topic and assigns the new one.
@@ -146,6 +147,7 @@ impl Consumer {
         let is_known = cause == RewindCause::Truncated
             || assigned.position.zip(assigned.high_watermark).is_some_and(|(at, end)| at < end);
         self.may_have_failure = true;
+        assigned.epochs.truncate(offset);
         if self.on_data_loss.fails(is_known, self.config.offset_reset) {
             let error = ApiError { code: ErrorCode::OFFSET_OUT_OF_RANGE, message: Some(reason) };
             let what = format!("fetching {partition}");
@@ -157,11 +159,8 @@ impl Consumer {
             tracing::warn!(%partition, "{reason}: continuing at offset {offset}");
             // A recreation that the application has not seen yet outweighs a truncation.
             let unseen = assigned.rewind.take().filter(|it| it.cause == RewindCause::Recreated);
-            *assigned = PartitionState {
-                position: Some(offset),
-                rewind: unseen.or(Some(rewind)),
-                ..assigned.without_position()
-            };
+            assigned.seek(offset);
+            assigned.rewind = unseen.or(Some(rewind));
         }
     }
 }

@@ -244,6 +244,7 @@ fn by_topic(
         partitions.push(TxnOffsetCommitRequestPartition {
             partition_index: partition.partition.get(),
             committed_offset: offset.offset.get(),
+            committed_leader_epoch: offset.leader_epoch.get(),
             committed_metadata: Some(Str::from(&offset.metadata)),
             ..TxnOffsetCommitRequestPartition::default()
         });

@@ -88,7 +88,7 @@ pub async fn record_erased_delete(
         topic_id: client.topic(&partition.topic, false).await?.id.to_string(),
         offsets: [(partition.partition.get(), (offset.get(), offset.get() + 1))].into(),
         snapshot: table.map(|it| it.captured.snapshot),
-        is_uncertain: false,
+        ..InputGap::default()
     };
     let change = Change::Gap { pipe: pipe.to_owned(), topic, gap };
     Box::pin(store.change_as(&change, KINDS, None)).await?;

@@ -9,6 +9,7 @@ use keld_types::{TopicId, TopicName};
 
 use super::admin::request_repair;
 use crate::config_store::PipeStore;
+use crate::input_gaps::acceptance_advice;
 use crate::input_tables::InputTable;
 use crate::pipe_context::PipeContext;
 use crate::pipe_error::PipeError;
@@ -59,6 +60,7 @@ impl InputMonitor<'_> {
 
         let mut statuses = TableStatuses::default();
         let mut warnings = Vec::new();
+        let mut failure = None;
         for (name, table) in topics.iter().zip(inputs) {
             let topic = name.as_str();
             let id = metadata.topics.get(name).map(|it| it.id);
@@ -79,6 +81,9 @@ impl InputMonitor<'_> {
             };
             if let Some((state, reason)) = loss {
                 statuses.raise(topic, state, &reason);
+                if state == TableState::Failed && !is_deleted {
+                    failure.get_or_insert_with(|| reason.clone());
+                }
                 warnings.push(reason);
             }
 
@@ -97,6 +102,7 @@ impl InputMonitor<'_> {
         warnings.truncate(WARNINGS_MAX);
         warnings.extend((more > 0).then(|| format!("and {more} more such topics")));
         report.set_tables(TableReporter::Inputs, statuses);
+        report.lacks_input(failure);
         report.warn_of_input(&warnings.join("; "));
         Ok(())
     }
@@ -104,7 +110,7 @@ impl InputMonitor<'_> {
     /// Whether the newest snapshot of `table` went to another topic than the one with this `id`.
     fn is_recreated(&self, topic: &str, id: TopicId, table: &InputTable) -> bool {
         let Some(written) = &table.captured.topic.id else { return false };
-        let origin = self.origins.get(topic).filter(|origin| origin.id == id.to_string());
+        let origin = self.origins.mirrors.get(topic).filter(|origin| origin.id == id.to_string());
         !origin.is_some_and(|origin| origin.shared.contains_key(written))
             && written.parse().map(TopicId::new).is_ok_and(|it| it != id && !id.continues(it))
     }
@@ -153,8 +159,7 @@ impl InputMonitor<'_> {
             _ => return None,
         };
 
-        let mut advice =
-            format!("to accept that, run `keld pipe resume {} --accept-gaps`", pipe.name);
+        let mut advice = acceptance_advice(self.job, topic);
         if let Some(table) = table.filter(|_| is_recreated || snapshots.is_some() && !is_read_again)
         {
             let store =

@@ -35,7 +35,7 @@ use crate::ordered_sink::{InputTopics, WriteError};
 use crate::pipe_context::PipeContext;
 use crate::pipe_error::PipeError;
 use crate::postgres::captured_tables::KEY_PREFIX;
-use crate::sink_positions::Offsets;
+use crate::sink_positions::{Offsets, TopicOrigins};
 use crate::source_offsets::{self, PositionReader};
 use crate::status::TableReporter;
 
@@ -96,7 +96,7 @@ impl<'a> OrderedRunner<'a> {
     /// Copies until the input topics change, a table returns, or the destination is restored.
     async fn copy(&mut self, writer: &mut OrderedWriter<'a>) -> Result<(), WriteError> {
         let job = &writer.job.clone();
-        let (topics, mut partitions) = input_topics(job).await?;
+        let (topics, mut partitions) = input_topics(job, &self.ctx.origins).await?;
         partitions.retain(|partition| !self.failed.contains(&partition.topic));
         writer.begin(topics.clone(), partitions).await?;
         job.report.opened();
@@ -110,7 +110,9 @@ impl<'a> OrderedRunner<'a> {
             let (open_unit, warning) = source_progress(&self.positions.known, &topics)?;
             let is_due = clock.monotonic() >= review_at;
             // A topic or a partition that is new now may have records of the complete units.
-            if (is_due || open_unit != applied) && input_topics(job).await?.0 != topics {
+            if (is_due || open_unit != applied)
+                && input_topics(job, &self.ctx.origins).await?.0 != topics
+            {
                 return writer.finish().await;
             }
 
@@ -171,7 +173,7 @@ impl<'a> OrderedRunner<'a> {
         while let Some(topic) = self.failed.due() {
             let began = job.worker.env.clock.monotonic();
             let mut writer = self.writer().await?;
-            let (topics, mut partitions) = input_topics(&writer.job).await?;
+            let (topics, mut partitions) = input_topics(&writer.job, &self.ctx.origins).await?;
             partitions.retain(|partition| partition.topic == topic);
 
             let attempt = async {
@@ -218,6 +220,7 @@ impl<'a> OrderedRunner<'a> {
 /// The pipe's input topics that exist now, and their partitions.
 async fn input_topics(
     job: &PipeContext,
+    origins: &TopicOrigins,
 ) -> Result<(InputTopics, Vec<TopicPartition>), ClientError> {
     let names: Vec<TopicName> = job.pipe.consumed_topics().map(TopicName::new).collect();
     let metadata = job.worker.client.refresh_topics(names.clone(), false).await?;
@@ -228,7 +231,8 @@ async fn input_topics(
         let Some(topic) = metadata.topics.get(&name) else { continue };
         partitions
             .extend(topic.partitions.iter().map(|it| TopicPartition::new(name.clone(), it.index)));
-        topics.insert(name, (topic.id.to_string(), topic.partitions.len()));
+        let log_id = origins.log_id(&name, topic.id);
+        topics.insert(name, (log_id, topic.partitions.len()));
     }
     Ok((topics, partitions))
 }

@@ -108,14 +108,16 @@ impl SinkRunner<'_> {
             let held = self.consumer.assignment();
             self.consumer.pause(&held)?;
             let left = until.saturating_sub(clock.monotonic());
-            let records = self.consumer.poll(left.min(POLL)).await?;
+            let mut records = self.consumer.poll(left.min(POLL)).await?;
+            let has_rebalanced = self.take_partitions().await?;
+            self.inputs.screen(&mut self.consumer, &mut records).await?;
             // Records can only come from newly assigned partitions. Seek back to read them again.
             for batch in batches(records) {
                 if let Some(first) = batch.items.first() {
                     self.consumer.seek(&batch.partition, Offset::new(first.offset))?;
                 }
             }
-            if self.take_partitions().await? {
+            if has_rebalanced {
                 return Ok(false);
             }
         }

@@ -177,8 +177,8 @@ impl TableSink {
 
     /// Returns the ID and the partition count of a topic.
     async fn describe(&mut self, topic: &TopicName) -> Result<(String, usize), PipeError> {
-        let topic = self.client.topic(topic, false).await?;
-        Ok((topic.id.to_string(), topic.partitions.len()))
+        let known = self.client.topic(topic, false).await?;
+        Ok((self.origins.log_id(topic, known.id), known.partitions.len()))
     }
 
     /// Starts an empty buffer for a partition.

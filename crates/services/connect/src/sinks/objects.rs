@@ -144,7 +144,7 @@ impl ObjectSink {
     /// Starts an empty buffer, and publishes the files of an interrupted commit.
     async fn assign(&mut self, partition: &TopicPartition) -> Result<(), PipeError> {
         let topic = self.ctx.worker.client.topic(&partition.topic, false).await;
-        let topic_id = topic?.id.to_string();
+        let topic_id = self.ctx.origins.log_id(&partition.topic, topic?.id);
         self.log(partition).recover().await?;
 
         self.durable.remove(partition);

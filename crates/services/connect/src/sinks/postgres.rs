@@ -366,7 +366,7 @@ impl Sink for PostgresSink {
         Box::pin(async move {
             let topic = self.client.topic(&partition.topic, false).await;
             let topic = topic?;
-            let id = topic.id.to_string();
+            let id = self.origins.log_id(&partition.topic, topic.id);
             let identity = PartitionIdentity::new(partition, id.clone(), &self.origins);
             self.written.insert(partition.clone(), identity.position(note));
             self.topics.insert(partition.topic.clone(), (id, topic.partitions.len()));

@@ -78,6 +78,10 @@ impl State {
             ("gap" | "resync" | "checkpoints" | "former-owner", Some(_)) if is_stored => {
                 self.check_owned(pipe, user.principal())
             }
+            // The owner of a deleted pipe can still reset it.
+            ("progress", Some(_)) if is_stored || self.former_owners.contains_key(pipe) => {
+                self.check_owned(pipe, user.principal())
+            }
             ("pipe" | "status" | "gap" | "resync" | "checkpoints", None) => {
                 self.check_owned(pipe, user.principal())
             }
@@ -126,8 +130,13 @@ impl State {
             | Change::Stop(name)
             | Change::Resume(name)
             | Change::Delete(name)
-            | Change::AcceptGaps(name)
-            | Change::Checkpoints(name, _)
+            | Change::AcceptGaps(name, _)
+            | Change::Starts(name, _)
+            | Change::Truncated(name, _)
+            | Change::AdoptTarget(name)
+            | Change::Reset(name)
+            | Change::BeginRename(name, _)
+            | Change::EndRename { pipe: name, .. }
             | Change::Resync { pipe: name, .. }
             | Change::Renamed { pipe: name, .. }
             | Change::ForgetTarget { pipe: name, .. }
@@ -137,6 +146,7 @@ impl State {
             | Change::UpdateOwner { name, .. }
             | Change::Import { name, .. } => self.check_owner(name, requester),
             Change::Gap { .. }
+            | Change::ImportGeneration(..)
             | Change::Origin(..)
             | Change::ClassTopic(..)
             | Change::Classes(_) => Ok(()),

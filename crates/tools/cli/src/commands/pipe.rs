@@ -79,7 +79,7 @@ pub(super) enum PipeVerb {
     Resume {
         #[command(flatten)]
         one: One,
-        /// Stop reporting the records that were deleted before the pipe read them.
+        /// Continue after the records that were deleted before the pipe read them.
         #[arg(long)]
         accept_gaps: bool,
     },

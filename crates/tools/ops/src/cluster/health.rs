@@ -20,6 +20,7 @@ mod pipes_and_lag;
 mod quorum;
 mod registry;
 mod restores;
+mod retention_waits;
 mod settings;
 mod snapshot_checks;
 mod stalled_writes;

@@ -315,7 +315,7 @@ impl<'a> Redrive<'a> {
             }
         };
         let commit = |offset, metadata| {
-            BTreeMap::from([(backlog.partition.clone(), OffsetAndMetadata { offset, metadata })])
+            BTreeMap::from([(backlog.partition.clone(), OffsetAndMetadata::new(offset, metadata))])
         };
         // This commit also fails if the group has given the partition to another run.
         member.commit_offsets(&commit(backlog.from, intent.to_string())).await?;

@@ -1,14 +1,14 @@
 //! The progress of a pipe, which outlives the pipe itself, and `keld pipe reset`, which deletes it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use keld_client::{Admin, ClientError};
+use keld_client::{Admin, ClientError, OffsetSpec};
 use keld_connect::{KINDS, pipe_offsets};
-use keld_pipes::{Change, Pipe, PipeDirection};
+use keld_pipes::{Change, InputStart, InputStarts, Pipe, PipeDirection, State};
 use keld_transport::timer;
-use keld_types::{GroupId, TopicName};
+use keld_types::{GroupId, IsolationLevel, TopicName, TopicPartition};
 use serde::Serialize;
 
 use super::config_store::Pipes;
@@ -75,6 +75,46 @@ pub(crate) async fn lag(admin: &Admin, pipe: &Pipe) -> Option<i64> {
     in_time(admin, Box::pin(read)).await.ok()
 }
 
+/// The current log start offsets of the topics that the pipe `name` consumes. A paused pipe has yet
+/// to find its gaps, and the gap of a stopped one can have grown.
+pub(super) async fn log_starts(
+    admin: &Admin,
+    state: &State,
+    name: &str,
+) -> Result<InputStarts, Failure> {
+    let mut starts = InputStarts::new();
+    let pipe = state.pipes.get(name).and_then(|it| it.parse(name, KINDS).ok());
+    let Some(pipe) = pipe.filter(|it| matches!(it.way, PipeDirection::Out { .. })) else {
+        return Ok(starts);
+    };
+
+    let listed = admin.list_topics(true).await?.into_iter().map(|topic| topic.name);
+    let names: Vec<TopicName> = listed.filter(|it| pipe.consumes(it.as_str())).collect();
+    let metadata = admin.client().refresh_topics(names.clone(), false).await?;
+    let mut wanted = BTreeMap::new();
+    for name in names {
+        let Some(topic) = metadata.topics.get(&name) else { continue };
+        let partitions =
+            topic.partitions.iter().map(|it| TopicPartition::new(name.clone(), it.index));
+        wanted.extend(partitions.map(|partition| (partition, OffsetSpec::Earliest)));
+        starts.insert(
+            name.to_string(),
+            InputStart { topic_id: topic.id.to_string(), ..InputStart::default() },
+        );
+    }
+
+    for (partition, listed) in admin.list_offsets(&wanted, IsolationLevel::ReadUncommitted).await? {
+        let listed =
+            listed.map_err(|error| ClientError::Api { what: partition.to_string(), error })?;
+        if let Some(start) =
+            starts.get_mut(partition.topic.as_str()).filter(|_| listed.offset.get() > 0)
+        {
+            start.offsets.insert(partition.partition.get(), listed.offset.get());
+        }
+    }
+    Ok(starts)
+}
+
 /// The committed offsets of the pipe `name`, in the topics of `pipe` if that is given.
 async fn topic_positions(
     admin: &Admin,
@@ -103,6 +143,14 @@ async fn file_positions(admin: &Admin, name: &str) -> Result<Vec<InputPosition>,
 pub fn resume_note<'a>(admin: &'a Admin, pipe: &'a Pipe) -> BoxFuture<'a, Option<String>> {
     Box::pin(async move {
         let name = &pipe.name;
+        let state = in_time(admin, Pipes::of(admin).state()).await.unwrap_or_default();
+        let is_sink = matches!(pipe.way, PipeDirection::Out { .. });
+        if is_sink && state.progress_of(name).has_other_target(&pipe.settings) {
+            return Some(format!(
+                "note: pipe {name} has another target, so it reads its input from the start"
+            ));
+        }
+
         let (unit, read) = match &pipe.way {
             PipeDirection::Out { .. } => {
                 ("offset", in_time(admin, topic_positions(admin, name, Some(pipe))).await)

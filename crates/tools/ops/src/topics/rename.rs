@@ -3,6 +3,7 @@
 mod by_copy;
 mod fence_parts;
 pub(super) mod in_place;
+mod pipes;
 pub(super) mod references;
 mod views;
 
@@ -58,7 +59,9 @@ pub async fn rename(
             Box::pin(views::follow_former_input(admin, from, to, monitor)).await;
         }
         let resumed = Box::pin(views::resume(admin, from, to, monitor)).await;
-        let hint = "run the same command again, or the SQL views that read the topic stay paused";
+        let resumed = Box::pin(pipes::resume(admin, (from, to), monitor)).await.and(resumed);
+        let hint =
+            "run the same command again, or the pipes and SQL views that use the topic stay paused";
         renamed.and_then(|done| resumed.map(|()| done).map_err(|it| it.with_hint(hint)))
     };
     exclusive::run(admin, [from, to], &command, Box::pin(steps)).await
@@ -85,7 +88,8 @@ async fn run(
             .with_hint("--by-copy copies the records instead, and numbers them from 0; stop the producers first"));
     }
     let access = references::of_acls(admin, from, to).await;
-    let users = references::find(admin, from).await;
+    let followers = Box::pin(pipes::followers(admin, from, to)).await;
+    let users = references::find(admin, from, &followers).await;
     let mut hidden_groups = Vec::new();
     if copies {
         let may_lose = request.allows_lost_offsets;
@@ -114,6 +118,7 @@ async fn run(
         }
     }
 
+    Box::pin(pipes::pause(admin, &followers, (from, to))).await?;
     Box::pin(super::pipe_routes::note_rename(admin, from, to, monitor)).await?;
     Box::pin(views::pause(admin, from, to)).await?;
     let done = if copies {

@@ -126,6 +126,12 @@ impl Cluster for Metadata {
         self.image.topic_ids.keys().for_each(see);
     }
 
+    fn keeps_offsets(&self, group: &str) -> bool {
+        // By name, because the cluster does not store the pipe of a `keld pipe run`.
+        group.starts_with(keld_definitions::PIPE_ID_PREFIX)
+            || group.starts_with(keld_definitions::sql::APPLICATION_PREFIX)
+    }
+
     fn settings(&self, group: &str) -> GroupSettings {
         self.group_settings(group, "consumer")
     }

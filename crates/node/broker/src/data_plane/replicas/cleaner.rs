@@ -17,6 +17,7 @@ mod on_demand;
 pub(crate) use metrics::CleanerMetrics;
 
 use crate::common::node_context::NodeContext;
+use crate::common::retention_holds::{Kept, Wait};
 use crate::data_plane::replicas::partitions::{PartitionTable, TopicEntry};
 use crate::data_plane::replicas::peer_fetch::PeerFetcher;
 use crate::data_plane::replicas::retention::ReplicaExpiry;
@@ -137,6 +138,9 @@ impl Cleaner {
             self.state().config = Some(config);
             let threads = usize::try_from(config.threads).unwrap_or(0);
             while config.runs() && self.state().in_progress.len() < threads {
+                if self.applies_retention() {
+                    self.node_context.survey_readers().await;
+                }
                 let this = Arc::clone(&self);
                 let picked =
                     self.node_context.env.block("pick a log", move || this.dirtiest_log()).await;
@@ -153,6 +157,13 @@ impl Cleaner {
                 () = self.node_context.env.clock.sleep_until(next) => {}
             }
         }
+    }
+
+    /// Whether a compacted topic also deletes segments by age or size.
+    fn applies_retention(&self) -> bool {
+        let deletes =
+            |topic: &TopicEntry| compacted(topic).take(1).any(|it| it.settings().log.delete);
+        self.partitions.topics().iter().any(|topic| deletes(topic))
     }
 
     /// Picks the log with the highest dirty ratio among those due for compaction, and marks it as
@@ -216,7 +227,7 @@ impl Cleaner {
                 let partition = log.partition();
                 tracing::warn!(%partition, %error, "cannot roll a segment for compaction");
             }
-            let deleted = log.take_segments(expiry.retention(log, now_ms), now_ms)?;
+            let deleted = expiry.take_segments(log, now_ms)?.segments;
             let removal = log.is_removal_due(now_ms).then(|| log.removal());
             expiry.limit_compaction(log);
             let found = log.compactable(now_ms)?;
@@ -324,6 +335,7 @@ impl Cleaner {
         config: &CleanerConfig,
     ) -> Result<Option<(CompactStats, (Offset, Offset))>, CompactError> {
         let expirable_end = self.compacted_by_peers(partition).await;
+        self.node_context.survey_readers().await;
         let options = self.compact_options(partition, config);
         let begun = Arc::clone(partition);
         let node_context = Arc::clone(&self.node_context);
@@ -332,7 +344,25 @@ impl Cleaner {
         let begun = self.node_context.env.block("begin compaction", begin).await.flatten();
         let Some(mut compaction) = begun.transpose()?.flatten() else { return Ok(None) };
         compaction.keep_deletions_from(expirable_end);
-        self.run_compaction(partition, compaction, &|_: u64| {}).await
+        let finished = self.run_compaction(partition, compaction, &|_: u64| {}).await?;
+        if let Some((stats, _)) = &finished {
+            self.note_unread_tombstones(partition, stats).await;
+        }
+        Ok(finished)
+    }
+
+    /// Notes the tombstones that a compaction has kept for readers, and gives up the overdue ones.
+    async fn note_unread_tombstones(&self, partition: &Partition, stats: &CompactStats) {
+        let (node, id) = (&self.node_context, partition.id());
+        let wait = stats.last_unread_tombstone.map(|last| Wait { end: last.next(), bytes: 0 });
+        node.retention_holds.set_wait(id, Kept::Tombstones, wait);
+
+        if let Some(last) = stats.last_overdue_tombstone {
+            // A reader may have passed them during the compaction.
+            node.survey_readers().await;
+            let named = (id, partition.topic_partition());
+            node.retention_holds.give_up_tombstones(named, last.next(), &*node.env.clock).await;
+        }
     }
 
     /// Runs the steps of a compaction, and passes the bytes of I/O of each to `on_step`. The result

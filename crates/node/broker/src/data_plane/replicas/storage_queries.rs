@@ -47,7 +47,12 @@ impl StorageQueries {
     /// `None` if the blocking task failed.
     pub(crate) async fn describe(self: &Arc<Self>) -> Option<StorageStatus> {
         let this = Arc::clone(self);
-        self.node_context.env.block("storage status", move || this.status()).await
+        let node = &self.node_context;
+        let status = node.env.block("storage status", move || this.status()).await?;
+
+        let (id, image) = (node.config().node_id, node.image());
+        let retention_waits = node.retention_holds.waits(id, &image, &*node.env.clock).await;
+        Some(StorageStatus { retention_waits, ..status })
     }
 
     pub(crate) fn progress(&self, task: &StorageTask) -> Result<TaskProgress, Refusal> {
@@ -139,6 +144,7 @@ impl StorageQueries {
             truncations,
             omitted_truncations,
             producers: self.producer_ids.busiest(now),
+            retention_waits: Vec::new(),
         }
     }
 

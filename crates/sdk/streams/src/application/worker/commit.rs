@@ -210,7 +210,11 @@ impl Worker {
                 let values =
                     work.watermark.as_ref().map(|it| it.tracker().values(&partition.topic));
                 let metadata = offset_metadata::encode(&endpoint, &values.unwrap_or_default());
-                committed.insert(partition.clone(), OffsetAndMetadata { offset, metadata });
+                let leader_epoch = self.consumer.leader_epoch_before(partition, offset);
+                committed.insert(
+                    partition.clone(),
+                    OffsetAndMetadata { offset, leader_epoch, metadata },
+                );
             }
         }
         let place = self.place()?;

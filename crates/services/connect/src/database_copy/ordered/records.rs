@@ -1,15 +1,15 @@
 //! Reads the partitions of a source's topics as one sequence, in the source's commit order.
 
 use std::cmp::Reverse;
-use std::collections::{BinaryHeap, VecDeque};
+use std::collections::{BTreeMap, BinaryHeap, VecDeque};
 use std::time::Duration;
 
-use keld_client::{Client, ClientError, OffsetSpec, SharedLog};
+use keld_client::{ApiError, Client, ClientError, OffsetSpec, SharedLog};
 use keld_pipes::commit_order::RecordOrder;
 use keld_pipes::{Item, Payload};
 use keld_record::{RecordBatch, RecordError};
 use keld_transport::timer;
-use keld_types::{Offset, TopicPartition};
+use keld_types::{ErrorCode, LeaderEpoch, Offset, TopicPartition};
 
 use crate::sink_progress::list_offsets;
 
@@ -31,13 +31,36 @@ struct PartitionReader {
     fetch_offset: Offset,
     /// The high watermark at the last [`OrderedRecords::extend`].
     end: Offset,
+    /// The leader epoch of the last decoded batch, and the offset after it.
+    decoded: (LeaderEpoch, Offset),
+    /// The leader epoch of the last record that was returned.
+    returned_epoch: LeaderEpoch,
 }
 
 impl PartitionReader {
+    /// Fails if the leader no longer has the last decoded batch. The next writer finds the offset at
+    /// which the logs diverge.
+    async fn check_truncation(&self) -> Result<(), ClientError> {
+        let (epoch, next) = self.decoded;
+        if epoch == LeaderEpoch::NONE
+            || self.log.epoch_end(epoch).await?.is_none_or(|end| end >= next)
+        {
+            return Ok(());
+        }
+        let message = Some("the log was truncated".to_owned());
+        let error = ApiError { code: ErrorCode::OFFSET_OUT_OF_RANGE, message };
+        Err(ClientError::Api { what: format!("fetching {}", self.partition), error })
+    }
+
     /// The order of the next committed record, or `None` if there is none before `end`.
     async fn peek(&mut self, client: &Client) -> Result<Option<RecordOrder>, ClientError> {
         while self.records.is_empty() {
             if let Some(batch) = self.batches.pop_front() {
+                let epoch = batch.header().partition_leader_epoch;
+                if epoch != self.decoded.0 {
+                    Box::pin(self.check_truncation()).await?;
+                }
+                self.decoded = (epoch, batch.header().next_offset());
                 self.decode(&batch).map_err(|error| ClientError::Records {
                     partition: self.partition.clone(),
                     offset: self.start,
@@ -91,18 +114,21 @@ pub(crate) struct OrderedRecords {
 }
 
 impl OrderedRecords {
-    /// Reads each partition from the given offset.
-    pub(crate) fn new(client: &Client, starts: Vec<(TopicPartition, Offset)>) -> Self {
+    /// Reads each partition from the given offset, which follows a record of the given leader epoch.
+    pub(crate) fn new(client: &Client, starts: Vec<(TopicPartition, Offset, LeaderEpoch)>) -> Self {
         let client = client.separate();
-        let reader = |(partition, start): (TopicPartition, Offset)| PartitionReader {
-            log: SharedLog::sharing(&client, partition.clone(), FETCH_BYTES),
-            partition,
-            start,
-            records: VecDeque::new(),
-            batches: VecDeque::new(),
-            fetch_offset: start,
-            end: start,
-        };
+        let reader =
+            |(partition, start, epoch): (TopicPartition, Offset, LeaderEpoch)| PartitionReader {
+                log: SharedLog::sharing(&client, partition.clone(), FETCH_BYTES),
+                partition,
+                start,
+                records: VecDeque::new(),
+                batches: VecDeque::new(),
+                fetch_offset: start,
+                end: start,
+                decoded: (epoch, start),
+                returned_epoch: epoch,
+            };
         let readers = starts.into_iter().map(reader).collect();
         Self { client, readers, heads: BinaryHeap::new(), open_unit: 0 }
     }
@@ -117,6 +143,9 @@ impl OrderedRecords {
         self.heads.clear();
         for (index, reader) in self.readers.iter_mut().enumerate() {
             reader.end = ends.get(&reader.partition).copied().unwrap_or(reader.end);
+            if reader.end < reader.decoded.1 {
+                Box::pin(reader.check_truncation()).await?;
+            }
             if let Some(order) = reader.peek(&self.client).await? {
                 self.heads.push(Reverse((order, index)));
             }
@@ -134,11 +163,17 @@ impl OrderedRecords {
         self.heads.pop();
         let reader = &mut self.readers[index];
         let item = reader.records.pop_front();
+        reader.returned_epoch = reader.decoded.0;
         if let Some(next) = reader.peek(&self.client).await? {
             self.heads.push(Reverse((next, index)));
         }
         let next_unit = self.heads.peek().and_then(|Reverse((next, _))| next.unit());
         Ok(item.map(|item| (item, next_unit.is_none() || next_unit != order.unit())))
+    }
+
+    /// The leader epoch of the last record that each partition has returned.
+    pub(crate) fn leader_epochs(&self) -> BTreeMap<&TopicPartition, LeaderEpoch> {
+        self.readers.iter().map(|reader| (&reader.partition, reader.returned_epoch)).collect()
     }
 
     /// The offset of each partition's next record.

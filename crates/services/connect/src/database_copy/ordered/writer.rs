@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use futures_util::FutureExt as _;
 use futures_util::future::try_join;
-use keld_client::{Admin, OffsetAndMetadata, OffsetSpec};
-use keld_types::{Offset, TopicPartition};
+use keld_client::{Admin, OffsetAndMetadata, OffsetSpec, SharedLog};
+use keld_types::{LeaderEpoch, Offset, TopicPartition};
 use tokio::sync::watch;
 
 use super::batches::OrderedBatches;
@@ -16,7 +16,8 @@ use crate::lookup_table_loader::Lookups;
 use crate::ordered_sink::{InputTopics, OrderedBatch, OrderedSink, WriteError};
 use crate::pipe_context::{PipeContext, group_id};
 use crate::pipe_error::PipeError;
-use crate::sink_positions::{Offsets, PartitionIdentity, position_note};
+use crate::pipe_progress;
+use crate::sink_positions::{Offsets, PartitionIdentity, TopicOrigins, position_note};
 use crate::sink_progress::list_offsets;
 use crate::sinks::{iceberg, postgres};
 
@@ -67,17 +68,23 @@ impl<'a> OrderedWriter<'a> {
         let mut committed = Admin::new(client.clone()).list_group_offsets(&group, None).await?;
 
         let mut gaps = GapRecorder::new(job);
+        if !job.pipe.writes_copies() {
+            Box::pin(gaps.check_topics(&partitions, false)).await?;
+        }
         let mut starts = Vec::new();
         for (partition, start) in list_offsets(client, partitions, OffsetSpec::Earliest).await? {
             let stored = Offset::new(stored.get(&partition).copied().unwrap_or(0));
             let topic_id =
                 topics.get(&partition.topic).map(|(id, _)| id.clone()).unwrap_or_default();
             let identity = PartitionIdentity::new(&partition, topic_id, &self.ctx.origins);
-            let commit = committed.remove(&partition).and_then(Result::ok);
+            let mut commit = committed.remove(&partition).and_then(Result::ok);
+            if let Some(commit) = &mut commit {
+                Box::pin(follow_truncation(job, &self.ctx.origins, &partition, commit)).await?;
+            }
 
             // A commit without a note is a user's reset, and a note has what the destination had.
             let noted = commit.as_ref().map_or(0, |it| identity.position(&it.metadata));
-            let next = match commit {
+            let next = match &commit {
                 Some(commit) if commit.metadata.is_empty() => commit.offset.max(stored),
                 _ if noted > stored.get() => stored,
                 // An Iceberg table stores no offset for records that a transform has dropped.
@@ -95,7 +102,13 @@ impl<'a> OrderedWriter<'a> {
                 return Err(WriteError::of(topic, PipeError::data(reason)));
             }
             Box::pin(gaps.record(&partition, next..start)).await?;
-            starts.push((partition, next.max(start)));
+            if let Some(reason) = gaps.obstacle(&partition, next) {
+                return Err(WriteError::of(&partition.topic, PipeError::data(reason)));
+            }
+
+            let known = commit.filter(|it| it.offset == next && next >= start);
+            let epoch = known.map_or(LeaderEpoch::NONE, |it| it.leader_epoch);
+            starts.push((partition, next.max(start), epoch));
         }
 
         self.topics = topics;
@@ -148,16 +161,46 @@ impl<'a> OrderedWriter<'a> {
         }
 
         self.job.report.count(std::mem::take(&mut self.batches.counts));
+        let epochs = self.batches.records.leader_epochs();
         let commit = |(at, offset): (TopicPartition, Offset)| {
             let topic_id = self.topics.get(&at.topic).map_or("", |(id, _)| id.as_str());
             let metadata = position_note(topic_id, self.sink.stored(&at));
-            (at, OffsetAndMetadata { offset, metadata })
+            let leader_epoch = epochs.get(&at).copied().unwrap_or(LeaderEpoch::NONE);
+            (at, OffsetAndMetadata { offset, leader_epoch, metadata })
         };
         if let Some(commits) = self.commits {
             commits.send_replace(positions.into_iter().map(commit).collect());
         }
         Ok(())
     }
+}
+
+/// Moves `commit` back if its log was truncated. The destination's position follows at a restart.
+async fn follow_truncation(
+    job: &PipeContext,
+    origins: &TopicOrigins,
+    partition: &TopicPartition,
+    commit: &mut OffsetAndMetadata,
+) -> Result<(), PipeError> {
+    let client = &job.worker.client;
+    let current = client
+        .metadata()
+        .partition(&partition.topic, partition.partition)
+        .map(|it| it.leader_epoch);
+    if commit.leader_epoch == LeaderEpoch::NONE || current == Some(commit.leader_epoch) {
+        return Ok(());
+    }
+    let end =
+        SharedLog::sharing(client, partition.clone(), 0).epoch_end(commit.leader_epoch).await?;
+    let Some(end) = end.filter(|end| *end < commit.offset) else { return Ok(()) };
+
+    let truncation = pipe_progress::truncation(job, partition, end, commit.leader_epoch).await?;
+    if !origins.progress.truncations.contains(&truncation) {
+        pipe_progress::store_truncations(job, vec![truncation]).await?;
+        return pipe_progress::restart(job).await;
+    }
+    (commit.offset, commit.leader_epoch) = (end, LeaderEpoch::NONE);
+    Ok(())
 }
 
 async fn write(

@@ -62,7 +62,8 @@ impl DocumentIds {
         let client = &ctx.worker.client;
         let mode = IdMode::of(&ctx.options);
         let topic = partition.topic.to_string();
-        let topic_id = client.topic(&partition.topic, false).await?.id.to_string();
+        let id = client.topic(&partition.topic, false).await?.id;
+        let (topic_id, log_id) = (id.to_string(), ctx.origins.log_id(&partition.topic, id));
 
         let setting = format!("{FIRST_TOPIC_ID}{topic}");
         let first_id = ctx.pipe.chosen().get(&setting);
@@ -74,7 +75,7 @@ impl DocumentIds {
         Ok(Self {
             mode,
             unnamed_topic_id: first_id.unwrap_or(&topic_id).to_owned(),
-            identity: PartitionIdentity::new(partition, topic_id, &ctx.origins),
+            identity: PartitionIdentity::new(partition, log_id, &ctx.origins),
             is_compacted: mode == IdMode::Auto && is_compacted(ctx, &topic).await?,
             has_new_keys: ctx.pipe.steps.iter().any(Transform::changes_key),
             has_own_index: ctx.options.text("index").contains("{topic}"),
@@ -150,7 +151,11 @@ mod tests {
         DocumentIds {
             mode,
             topic: "t".to_owned(),
-            identity: PartitionIdentity::new(&partition, topic_id.to_owned(), &TopicOrigins::new()),
+            identity: PartitionIdentity::new(
+                &partition,
+                topic_id.to_owned(),
+                &TopicOrigins::default(),
+            ),
             unnamed_topic_id: "first".to_owned(),
             has_own_index: true,
             ..DocumentIds::default()

@@ -22,10 +22,26 @@ impl PostgresSink {
         connection: &mut PgConnection,
     ) -> Result<(), PipeError> {
         tables::create(connection, &self.config, "keld_offsets", OFFSETS).await?;
+        self.follow_renames(connection).await?;
         self.inherit_offsets(connection).await
     }
 
-    /// Converts the offsets that the pipe stored in another cluster to those of the former mirrors.
+    /// Moves the rows of each renamed topic to its new name, so that its table stays the sink's own.
+    async fn follow_renames(&mut self, connection: &mut PgConnection) -> Result<(), PipeError> {
+        let renames = self.origins.progress.renames.iter();
+        for (from, to) in renames.filter(|(from, _)| !self.from.contains(from)) {
+            let (pipe, from, to) = (literal(&self.pipe), literal(from), literal(to));
+            let update = format!(
+                "UPDATE keld_offsets SET topic = {to} WHERE pipe = {pipe} AND topic = {from} \
+                 AND NOT EXISTS (SELECT FROM keld_offsets WHERE pipe = {pipe} AND topic = {to})"
+            );
+            connection.rows(&update).await?;
+        }
+        Ok(())
+    }
+
+    /// Converts the offsets that the pipe stored in another cluster, or before a truncation, to those of
+    /// the current logs.
     async fn inherit_offsets(&mut self, connection: &mut PgConnection) -> Result<(), PipeError> {
         for topic in &self.from {
             let Some(origin) = self.origins.get(topic) else { continue };

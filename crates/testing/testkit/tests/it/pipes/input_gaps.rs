@@ -1,50 +1,75 @@
-//! A pipe reports the records that were deleted before it read them, and a copy gets a snapshot.
+//! A pipe stops before the records that were deleted before it read them, and a copy gets a snapshot.
 
 use super::mysql_fixture::eventually;
 use super::postgres_copy_fixture::Fixture;
-use super::{await_status, await_table, create, node, try_read};
-use crate::transactions::commands::keld;
+use super::retention_holds::{await_values, pause, run};
+use super::{await_status, await_table, create, node, read, try_read};
 
 #[test]
-fn a_gap_is_reported_across_restarts_until_it_is_accepted() {
+fn a_pipe_stops_before_a_gap_until_it_is_accepted() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = node(directory.path());
-    let run = |line: &str, input: &str| {
-        keld(&node, &line.split(' ').collect::<Vec<_>>(), input)
-            .unwrap_or_else(|it| panic!("{line}: {it}"))
-    };
-    run("topic create in --partitions 1", "");
+    let run = |line: &str, input: &str| run(&node, line, input);
+    run("topic create in other --partitions 1", "");
     run("produce -t in", "1\n2\n3\n4\n");
     run("group reset keld-pipe-p in --to 1 --execute", "");
     run("topic trim in --to 3 --execute", "");
 
+    // The other input continues, also after a restart.
     let gap = "offsets 1 to 2 of in-0 were deleted";
-    create(&node, "p", &["from=in", "to=out"]);
-    eventually("the pipe has passed the gap", || {
-        let values = try_read(&node, "out", "%s\n")?;
-        (values == ["4"]).then_some(()).ok_or(values.concat())
-    });
-    run("pipe create p --replace -c from=in -c to=out -c sink.batch=9", "");
-    await_status(&node, "p", "running", gap);
+    run("pipe create p --no-strict -c from=in,other -c to=out", "");
+    await_status(&node, "p", "failed", gap);
+    run("pipe pause p", "");
+    run("pipe resume p", "");
+    run("produce -t other", "a\n");
+    await_values(&node, "out", "a");
+    await_status(&node, "p", "failed", gap);
     await_table(&node, ("p", "in"), "failed", "--accept-gaps");
+    assert_eq!(read(&node, "out", "%s\n"), ["a"]);
 
     run("pipe resume p --accept-gaps", "");
+    await_values(&node, "out", "a 4");
     await_status(&node, "p", "running", r#""what_is_wrong":"""#);
 
-    // To the pipe, a deleted group is the same as expired offsets.
-    eventually("the pipe has a checkpoint", || {
+    // A recreated input is a gap only if it had unread records.
+    let recreate = |unread: &str, new: &str| {
+        pause(&node, "p");
+        if !unread.is_empty() {
+            run("produce -t in", unread);
+        }
+        run("topic delete in", "");
+        run("topic create in --partitions 1", "");
+        run("produce -t in", new);
+        run("pipe resume p", "");
+    };
+    recreate("", "5\n");
+    await_values(&node, "out", "a 4 5");
+    recreate("lost\n", "6\n");
+    await_status(&node, "p", "failed", "topic in was recreated");
+    assert_eq!(read(&node, "out", "%s\n"), ["a", "4", "5"]);
+    run("pipe resume p --accept-gaps", "");
+    await_values(&node, "out", "a 4 5 6");
+
+    // A partition in which the pipe has never committed has gaps too.
+    let folder = format!("sink.folder={}", directory.path().display());
+    run("topic create idle --partitions 1", "");
+    create(&node, "file", &["from=idle", "sink=file", &folder]);
+    eventually("the pipe has stored its start", || {
         let keys = try_read(&node, "__keld_pipes", "%k\n")?;
-        keys.iter().any(|key| key == "checkpoints/p").then_some(()).ok_or(keys.concat())
+        keys.iter().any(|key| key == "checkpoints/file").then_some(()).ok_or(keys.concat())
     });
-    run("pipe pause p", "");
-    eventually("the pipe has left its group", || {
-        keld(&node, &["group", "delete", "keld-pipe-p"], "").map(drop)
+    pause(&node, "file");
+    run("produce -t idle", "1\n2\n");
+    run("topic trim idle --to 1 --execute", "");
+    run("pipe resume file", "");
+    await_status(&node, "file", "failed", "offsets 0 to 0 of idle-0");
+    let written =
+        || std::fs::read_to_string(directory.path().join("idle-0.jsonl")).unwrap_or_default();
+    assert_eq!(written(), "");
+    run("pipe resume file --accept-gaps", "");
+    eventually("the file has the rest", || {
+        Some(written()).filter(|it| it == "2\n").ok_or_else(written)
     });
-    run("produce -t in", "5\n6\n");
-    run("topic trim in --to 5 --execute", "");
-    run("pipe resume p", "");
-    await_table(&node, ("p", "in"), "failed", "to 4 of in-0");
-    await_status(&node, "p", "running", "committed offsets have expired");
 }
 
 #[test]

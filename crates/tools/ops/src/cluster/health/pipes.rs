@@ -79,7 +79,7 @@ fn missing_input(state: &State, name: &str, snapshot: &ClusterSnapshot) -> Optio
     let topic = pipe.consumed_topics().find(is_missing)?;
 
     let has_read = status.counts.contains_key(topic)
-        || state.checkpoints.get(name).is_some_and(|it| it.contains_key(topic));
+        || state.starts.get(name).is_some_and(|it| it.contains_key(topic));
     Some(Finding::new(
         if has_read { Severity::Warning } else { Severity::Note },
         format!("pipe {name} waits for its input: {}", status.reason),

@@ -52,12 +52,14 @@ pub(super) async fn check(
     let mut findings = Vec::new();
     let mut scrubs = Vec::new();
     let mut has_outdated = false;
+    let mut waits = Vec::new();
     for (id, response) in responses {
         let mut age_ms = None;
         match response {
             Ok(Some(status)) => {
                 age_ms = status.scrub_age_ms;
                 findings.extend(diagnose(id, &status));
+                waits.extend(status.retention_waits);
             }
             Ok(None) => {
                 let what = format!("cannot check {subject}: broker {id} runs Apache Kafka");
@@ -72,6 +74,7 @@ pub(super) async fn check(
         scrubs.push(ScrubAge { broker: id.get(), age_ms });
     }
     findings.dedup();
+    findings.extend(super::retention_waits::diagnose(waits));
     (findings, scrubs, has_outdated)
 }
 

@@ -26,17 +26,17 @@ pub(in crate::topics) struct References {
 
 /// What becomes of the name.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Change {
-    /// It becomes free, and the views that read it follow.
-    Rename,
+enum Change<'a> {
+    /// It becomes free, and these pipes and the views that read it follow.
+    Rename(&'a BTreeSet<String>),
     /// It keeps a read-only topic.
     Cutover,
 }
 
 /// A sentence for each reference that does not follow a rename of `from`, and for each check that
 /// failed.
-pub(super) async fn find(admin: &Admin, from: &TopicName) -> Vec<String> {
-    let References { mut users, unchecked } = search(admin, from, Change::Rename).await;
+pub(super) async fn find(admin: &Admin, from: &TopicName, pipes: &BTreeSet<String>) -> Vec<String> {
+    let References { mut users, unchecked } = search(admin, from, Change::Rename(pipes)).await;
     users.extend(unchecked);
     users
 }
@@ -46,12 +46,12 @@ pub(in crate::topics) async fn of_cutover(admin: &Admin, from: &TopicName) -> Re
     search(admin, from, Change::Cutover).await
 }
 
-async fn search(admin: &Admin, topic: &TopicName, change: Change) -> References {
+async fn search(admin: &Admin, topic: &TopicName, change: Change<'_>) -> References {
     let mut references = References::default();
     let definitions = definitions(admin, topic, change, &mut references.unchecked).await;
     // A cutover leaves the name taken, so no link can create it again.
     let links = match change {
-        Change::Rename => links(admin, topic).await,
+        Change::Rename(_) => links(admin, topic).await,
         Change::Cutover => mirroring_link(admin, topic).await,
     };
     let checks = [
@@ -108,14 +108,18 @@ pub(super) async fn changed_access(
 async fn definitions(
     admin: &Admin,
     topic: &TopicName,
-    change: Change,
+    change: Change<'_>,
     unchecked: &mut Vec<String>,
 ) -> Result<Vec<String>, Failure> {
     let graph = crate::flow::dependencies(admin).await?;
     // A view follows the rename of an input, but not that of its own topic.
     let users = graph.users_of(topic.as_str()).into_iter();
     let sentences = users
-        .filter(|it| change == Change::Cutover || it.kind != "view" || it.name == topic.as_str())
+        .filter(|it| match (change, it.kind) {
+            (Change::Rename(pipes), "pipe") => !pipes.contains(&it.name),
+            (Change::Rename(_), "view") => it.name == topic.as_str(),
+            _ => true,
+        })
         .map(|user| {
             let kind = if user.kind == "pipe" { "pipe" } else { "SQL definition" };
             format!("{kind} {} still names {topic}", user.name)
