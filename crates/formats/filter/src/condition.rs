@@ -15,6 +15,7 @@
 //! by its meaning.
 
 mod parser;
+pub(crate) mod partial;
 
 use std::cell::OnceCell;
 use std::cmp::Ordering;

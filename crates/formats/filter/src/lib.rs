@@ -12,6 +12,7 @@ mod path_pattern;
 mod record_search;
 
 pub use batch_filter::BatchFilter;
+pub use condition::partial::{Comparison, Operand};
 pub use condition::{Condition, Content, InvalidCondition, RecordView, RegexOptions, Undecided};
 pub use encoded_records::{EncodedRecords, WRAPPER_START};
 pub use json_path::{JsonPath, JsonPathError};

@@ -58,6 +58,7 @@ mod source_offsets;
 mod source_writer;
 mod sources;
 mod status;
+mod step_runner;
 mod stored_pipe_access;
 mod stored_units;
 mod supervisor;

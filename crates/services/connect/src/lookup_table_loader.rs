@@ -10,9 +10,11 @@ use keld_client::{
     Client, ClientError, Consumer, ConsumerConfig, OffsetReset, SchemaFault, Schemas, SharedLog,
 };
 use keld_pipes::{
-    FirstUnits, Item, LookupTables, LookupTablesFull, MatchCounts, Payload, Pipe, RegisteredSchema,
+    Carried, FirstUnits, Item, LookupTables, LookupTablesFull, MatchCounts, Payload, Pipe,
+    RegisteredSchema, StepRunner, Steps, UnknownKey,
 };
 use keld_record::{Header, RecordError};
+use keld_schemas::Schema;
 use keld_transport::timer;
 use keld_types::{IsolationLevel, Offset, TopicId, TopicName, TopicPartition};
 use parking_lot::RwLock;
@@ -88,6 +90,9 @@ pub(crate) struct Lookups {
 /// recreated topic.
 type Topics = Vec<(TopicId, Vec<TopicPartition>)>;
 
+/// For each lookup topic with Avro rows, the ID of the latest schema of `TOPIC-value`.
+type RowSchemas = BTreeMap<TopicName, Option<i64>>;
+
 /// The lookup tables of a pipe's `enrich` transforms after their topics were read to the end, with
 /// the offsets from which to continue reading.
 struct LoadedLookups {
@@ -95,6 +100,8 @@ struct LoadedLookups {
     topics: Topics,
     next: BTreeMap<TopicPartition, Offset>,
     schemas: Schemas,
+    /// The schemas whose defaults and aliases the rows have got.
+    row_schemas: RowSchemas,
 }
 
 impl Lookups {
@@ -117,13 +124,27 @@ impl Lookups {
         }
     }
 
-    /// Applies the pipe's transforms to `item`, as [`Pipe::carry`] does, and returns false if the
-    /// item is filtered out. An error holds the name of the stage that failed and the reason, for
-    /// the dead-letter record.
-    pub(crate) fn carry(&self, item: &mut Item) -> Result<bool, (String, String)> {
-        let latest = self.latest.read();
-        let carried = self.pipe.carry_counted(item, &latest, &self.matches);
-        carried.map_err(|it| (it.stage, it.error.to_string()))
+    /// Applies the pipe's transforms to `item` with [`StepRunner::carry`].
+    pub(crate) fn carry(
+        &self,
+        runner: &mut StepRunner,
+        item: &mut Item,
+        is_compacted: bool,
+    ) -> Result<Carried, UnknownKey> {
+        let tables = &self.latest.read();
+        runner.carry(Steps { pipe: &self.pipe, tables, matches: &self.matches, is_compacted }, item)
+    }
+
+    /// Like [`Self::carry`], for a record that has been counted before.
+    pub(crate) fn rehearse(
+        &self,
+        runner: &mut StepRunner,
+        item: &mut Item,
+        is_compacted: bool,
+    ) -> Result<Carried, UnknownKey> {
+        let tables = &self.latest.read();
+        let matches = &MatchCounts::default();
+        runner.carry(Steps { pipe: &self.pipe, tables, matches, is_compacted }, item)
     }
 
     /// Keeps the lookup tables of the `enrich` transforms and the schema of the `convert` transform
@@ -131,13 +152,13 @@ impl Lookups {
     pub(crate) async fn keep(&self, client: &Client) -> Result<Infallible, LookupError> {
         let mut stored = Box::pin(StoredUnits::load(client, &self.pipe, &self.first_units)).await?;
         loop {
-            let LoadedLookups { mut latest, topics, next, schemas } =
+            let LoadedLookups { mut latest, topics, next, schemas, row_schemas } =
                 read(client, &self.pipe).await?;
             latest.schema = latest.schema.map(|it| it.with_first_units(self.first_units.clone()));
             *self.latest.write() = latest;
             self.is_read.send_replace(true);
             tokio::select! {
-                followed = self.follow(client, &topics, next), if !topics.is_empty() => followed?,
+                followed = self.follow(client, &topics, next, row_schemas), if !topics.is_empty() => followed?,
                 Err(reason) = self.follow_subject(client, schemas, &mut stored) => return Err(reason),
             }
         }
@@ -170,12 +191,13 @@ impl Lookups {
     }
 
     /// Applies new records of the lookup topics to the lookup tables, from the offsets in `next`.
-    /// Returns when a topic is recreated or gains partitions.
+    /// Returns when a topic is recreated, gains partitions, or gets a new schema for its rows.
     async fn follow(
         &self,
         client: &Client,
         topics: &Topics,
         next: BTreeMap<TopicPartition, Offset>,
+        mut row_schemas: RowSchemas,
     ) -> Result<(), LookupError> {
         let config = ConsumerConfig {
             isolation: IsolationLevel::ReadCommitted,
@@ -189,6 +211,7 @@ impl Lookups {
         let mut decoder = RecordDecoder::new(client, &self.pipe, Decoding::Topic);
         let clock = &*client.env().clock;
         let mut looked_at = clock.monotonic();
+        let mut compared_at = looked_at;
         loop {
             let records = match consumer.poll(POLL).await {
                 Ok(records) => records,
@@ -200,12 +223,21 @@ impl Lookups {
                 Err(error) => return Err(error.into()),
             };
             for record in records {
-                let topic = &record.partition.topic;
+                let partition = &record.partition;
                 let parts = (record.key, record.value, record.timestamp);
-                if let Some(item) = plain(&mut decoder, topic, parts, record.headers).await? {
+                if let Some(item) =
+                    plain((&mut decoder, &mut row_schemas), partition, parts, record.headers)
+                        .await?
+                {
                     let mut latest = self.latest.write();
                     latest.put_decoded(item)?;
                 }
+            }
+            if clock.monotonic().saturating_sub(compared_at) >= POLL {
+                if has_new_schema(&mut decoder.schemas, &row_schemas).await? {
+                    return Ok(());
+                }
+                compared_at = clock.monotonic();
             }
             if clock.monotonic().saturating_sub(looked_at) >= METADATA_INTERVAL {
                 if self::topics(client, &self.pipe).await? != *topics {
@@ -242,6 +274,7 @@ async fn read(client: &Client, pipe: &Pipe) -> Result<LoadedLookups, LookupError
     let topics = topics(client, pipe).await?;
     let mut latest = pipe.latest();
     let mut next = BTreeMap::new();
+    let mut row_schemas = RowSchemas::new();
     let mut decoder = RecordDecoder::new(client, pipe, Decoding::Topic);
     for partition in topics.iter().flat_map(|(_, partitions)| partitions) {
         let damaged = |error: RecordError| LookupError::Damaged(partition.clone(), error);
@@ -253,9 +286,11 @@ async fn read(client: &Client, pipe: &Pipe) -> Result<LoadedLookups, LookupError
             for batch in &read.batches {
                 for record in batch.records().map_err(damaged)? {
                     let record = record.map_err(damaged)?;
-                    let topic = &partition.topic;
                     let parts = (record.key, record.value, record.timestamp);
-                    if let Some(item) = plain(&mut decoder, topic, parts, record.headers).await? {
+                    if let Some(item) =
+                        plain((&mut decoder, &mut row_schemas), partition, parts, record.headers)
+                            .await?
+                    {
                         latest.put_decoded(item)?;
                     }
                 }
@@ -270,7 +305,7 @@ async fn read(client: &Client, pipe: &Pipe) -> Result<LoadedLookups, LookupError
     }
     let mut schemas = decoder.schemas;
     latest.schema = registered(&mut schemas, pipe).await?;
-    Ok(LoadedLookups { latest, topics, next, schemas })
+    Ok(LoadedLookups { latest, topics, next, schemas, row_schemas })
 }
 
 /// Fetches the latest schema of the subject that the pipe's `convert` transform names. Returns
@@ -289,10 +324,36 @@ async fn registered(
     Ok(Some(RegisteredSchema::new(id, schema)))
 }
 
+async fn latest_row_schema(
+    schemas: &mut Schemas,
+    topic: &TopicName,
+) -> Result<Option<i64>, ClientError> {
+    match schemas.latest(&format!("{topic}-value")).await {
+        Err(SchemaFault::Client(error)) => Err(error),
+        found => Ok(found.ok().flatten()),
+    }
+}
+
+/// Whether loaded rows would get other defaults now. The rows stay while the registry is away.
+async fn has_new_schema(schemas: &mut Schemas, known: &RowSchemas) -> Result<bool, ClientError> {
+    for (topic, id) in known {
+        let latest = async {
+            schemas.catch_up().await?;
+            latest_row_schema(schemas, topic).await
+        };
+        match latest.await {
+            Ok(latest) if latest != *id => return Ok(true),
+            Err(error) if !error.is_retriable() => return Err(error),
+            _ => {}
+        }
+    }
+    Ok(false)
+}
+
 /// Decodes a schema-encoded key and value to JSON. Returns `None` if they are undecodable.
 async fn plain(
-    decoder: &mut RecordDecoder,
-    topic: &TopicName,
+    (decoder, row_schemas): (&mut RecordDecoder, &mut RowSchemas),
+    TopicPartition { topic, partition }: &TopicPartition,
     (key, value, timestamp_ms): (Option<Bytes>, Option<Bytes>, i64),
     headers: Vec<Header>,
 ) -> Result<Option<Item>, LookupError> {
@@ -300,10 +361,17 @@ async fn plain(
     let headers = headers.into_iter().map(|header| (header.key, header.value)).collect();
     let mut item =
         Item { topic: topic.to_string(), timestamp_ms, key, value, headers, ..Item::default() };
+    item.partition = partition.get();
 
-    if let Err(reason) = decoder.decode(&mut item).await? {
-        tracing::warn!(%topic, %reason, "`enrich` skipped a lookup record that it cannot decode");
-        return Ok(None);
+    let schema = match decoder.decode(&mut item).await? {
+        Ok(schema) => schema,
+        Err(reason) => {
+            tracing::warn!(%topic, %reason, "`enrich` skipped a lookup record that it cannot decode");
+            return Ok(None);
+        }
+    };
+    if matches!(schema.as_deref(), Some(Schema::Avro(_))) && !row_schemas.contains_key(topic) {
+        row_schemas.insert(topic.clone(), latest_row_schema(&mut decoder.schemas, topic).await?);
     }
     Ok(Some(item))
 }

@@ -220,7 +220,7 @@ impl RecordDecoder {
         steps: &[Transform],
     ) {
         let has_columns = matches!(self.decoding, Decoding::Columns { .. });
-        if let Some(sent) = &self.sent_value {
+        if let Some(sent) = self.sent_value.as_ref().filter(|_| !item.is_derived) {
             item.value = Payload::Bytes(sent.clone());
         }
 

@@ -16,8 +16,8 @@ use keld_client::{
     ClientError, Consumer, ConsumerRecord, OffsetAndMetadata, Producer, RebalanceEvent, SharedLog,
 };
 use keld_env::Monotonic;
-use keld_pipes::change_event::{SnapshotMark, snapshot_end};
-use keld_pipes::{Counts, Item};
+use keld_pipes::Counts;
+use keld_pipes::change_event::SnapshotMark;
 use keld_transport::timer;
 use keld_types::{Offset, TopicPartition};
 
@@ -35,6 +35,7 @@ use crate::pipe_error::PipeError;
 use crate::schema_decoding::RecordDecoder;
 use crate::sink_positions::{Offsets, SinkPositions};
 use crate::status::{PipeState, TableReporter, Wait};
+use crate::step_runner::{ConsumedSteps, Outcome};
 use crate::time_slice::TimeSlice;
 
 /// The consumer's poll timeout.
@@ -49,7 +50,7 @@ const DEFERRAL: Duration = Duration::from_millis(500);
 
 struct SinkRunner<'a> {
     job: &'a PipeContext,
-    lookups: &'a Lookups,
+    steps: ConsumedSteps<'a>,
     consumer: Consumer,
     sink: Box<dyn Sink>,
     topics: Topics,
@@ -86,7 +87,7 @@ pub(crate) async fn drain(
     }
     let mut drain = SinkRunner {
         job,
-        lookups,
+        steps: ConsumedSteps::new(job, lookups),
         consumer,
         sink,
         topics,
@@ -284,6 +285,7 @@ impl SinkRunner<'_> {
                 RebalanceEvent::Assigned(partitions) => partitions,
                 RebalanceEvent::Revoked(partitions) | RebalanceEvent::Lost(partitions) => {
                     self.sink.leave(&partitions);
+                    self.steps.forget();
                     self.positions.revoke(&partitions);
                     self.inputs.revoke(&partitions);
                     partitions.iter().for_each(|partition| self.failed.remove(&partition.topic));
@@ -304,52 +306,25 @@ impl SinkRunner<'_> {
         Ok(is_changed)
     }
 
-    /// Decodes and transforms a record. Returns whether it is kept. The inner error has
-    /// the stage and the reason for the dead-letter record.
-    async fn transform(
-        &mut self,
-        item: &mut Item,
-    ) -> Result<Result<bool, (String, String)>, PipeError> {
-        let steps = &self.job.pipe.steps;
-        let schema = match self.decoder.decode(item).await? {
-            Ok(schema) => schema,
-            Err(error) => {
-                self.job.pipe.withhold(item);
-                return Ok(Err(("schema".to_owned(), error.to_string())));
-            }
-        };
-        let is_kept = match self.lookups.carry(item) {
-            Ok(is_kept) => is_kept,
-            Err(failure) => return Ok(Err(failure)),
-        };
-
-        self.decoder.after_steps(item, schema.as_deref(), steps);
-        if is_kept {
-            self.job.pipe.check_key(item, false).map_err(PipeError::config)?;
-            self.job.report.matches.take_warning(item);
-        }
-        Ok(Ok(is_kept))
-    }
-
     /// Transforms a batch of consumed records and writes it to the sink, retrying indefinitely.
     /// Returns false if the consumer group rebalanced meanwhile.
     async fn carry(&mut self, mut batch: Batch) -> Result<bool, PipeError> {
         let start = batch.items.first().map_or(batch.next, |item| Offset::new(item.offset));
         let (mut dead_letters, mut filtered) = (Vec::new(), Vec::new());
-        for mut item in std::mem::take(&mut batch.items) {
+        for item in std::mem::take(&mut batch.items) {
             self.slice.yield_if_over(&*self.job.worker.env.clock).await;
 
-            let transformed = self.transform(&mut item).await?;
-            if !matches!(transformed, Ok(true))
-                && self.sink.follows_snapshots()
-                && let Some(end) = snapshot_end(&item)
+            let offset = item.offset;
+            let follows_snapshots = self.sink.follows_snapshots();
+            let outputs = &mut batch.items;
+            match self
+                .steps
+                .for_sink(self.job, &mut self.decoder, item, follows_snapshots, outputs)
+                .await?
             {
-                batch.items.push(end);
-            }
-            match transformed {
-                Ok(true) => batch.items.push(item),
-                Ok(false) => filtered.push(item.offset),
-                Err((stage, reason)) => dead_letters.push(DeadLetter { item, stage, reason }),
+                Outcome::Kept => {}
+                Outcome::Filtered => filtered.push(offset),
+                Outcome::Failed(letter) => dead_letters.push(*letter),
             }
         }
 
@@ -380,7 +355,10 @@ impl SinkRunner<'_> {
             self.failed.remove(&batch.partition.topic);
         }
 
-        let rows = batch.items.iter().filter(|item| !SnapshotMark::of(&item.headers).is_empty);
+        let rows = batch
+            .items
+            .iter()
+            .filter(|it| !it.is_derived && !SnapshotMark::of(&it.headers).is_empty);
         let mut written = rows.count() as u64;
         for (index, reason) in refused {
             if let Some(item) = batch.items.get(index).cloned() {

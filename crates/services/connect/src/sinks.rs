@@ -1,5 +1,6 @@
 //! The built-in sinks, which write records from topics to external systems.
 
+mod deletions;
 pub(crate) mod file;
 pub(crate) mod http;
 pub(crate) mod iceberg;

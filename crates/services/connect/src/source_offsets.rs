@@ -135,8 +135,9 @@ impl Positions {
             if number % TURN_EVENTS == 0 {
                 ctx.writer.turn().await;
             }
-            let ready = ctx.writer.prepare(&classes, item, &mut tally).await;
-            if let Some(ready) = ready? {
+            let mut removals = Vec::new();
+            let ready = ctx.writer.prepare(&classes, item, &mut tally, &mut removals).await?;
+            for ready in removals.into_iter().chain(ready) {
                 if ready.class.is_empty() {
                     self.note_dead_letter(&ready.record);
                 } else {

@@ -12,7 +12,7 @@ use std::time::Duration;
 use keld_client::{Admin, Client, ClientError, Delivery, Producer, ProducerConfig, ProducerRecord};
 use keld_pipes::{
     Admission, Class, Classes, Counts, Item, MemoryBudget, Overload, Pipe, PipeDirection,
-    SamplingDecision,
+    SamplingDecision, StepRunner,
 };
 use keld_record::Header;
 use keld_security::acl::AclOperation;
@@ -99,6 +99,7 @@ pub(crate) struct SourceWriter {
     pipe: Arc<Pipe>,
     classes: watch::Receiver<Arc<Classes>>,
     lookups: Arc<Lookups>,
+    steps: Mutex<StepRunner>,
     class_state: Mutex<ClassState>,
     budget: Mutex<MemoryBudget>,
     /// Notified when memory is returned to the budget.
@@ -168,6 +169,7 @@ impl SourceWriter {
             pipe,
             classes,
             lookups: Arc::clone(lookups),
+            steps: Mutex::default(),
             class_state: Mutex::new(class_state),
             budget: Mutex::new(MemoryBudget::new(memory_bytes)),
             memory_released: Notify::new(),
@@ -246,21 +248,51 @@ impl SourceWriter {
 
     /// Applies the pipe's transforms to an event and builds the record to produce. Returns `None`
     /// if the event is filtered out. Returns a dead-letter record if a transform fails or the topic
-    /// would reject the record.
+    /// would reject the record. A change event may add `removals`, which must be written first.
     pub(crate) async fn prepare(
         &self,
         classes: &Classes,
         mut item: Item,
         tally: &mut EventCounts,
+        removals: &mut Vec<PreparedRecord>,
     ) -> Result<Option<PreparedRecord>, WriteError> {
         self.lookups.ready().await;
-        let carried = match keld_pipes::postgres::oversized_row_error(&item) {
-            Some(failure) => {
-                self.pipe.withhold(&mut item);
-                Err(failure)
-            }
-            None => self.lookups.carry(&mut item),
-        };
+        if let Some(failure) = keld_pipes::postgres::oversized_row_error(&item) {
+            self.pipe.withhold(&mut item);
+            return Box::pin(self.place(classes, item, Err(failure), tally)).await;
+        }
+
+        let carried = self.lookups.carry(&mut self.steps.lock(), &mut item, false);
+        let carried = carried.map_err(PipeError::config)?;
+        for removal in carried.removals {
+            removals.extend(Box::pin(self.place(classes, removal, Ok(true), tally)).await?);
+        }
+        let outcome = carried.outcome.map_err(|it| (it.stage, it.error.to_string()));
+        self.place(classes, item, outcome, tally).await
+    }
+
+    /// Whether [`Self::prepare`] would return a dead-letter record for `item`. It counts nothing.
+    pub(crate) async fn would_reject(&self, mut item: Item) -> Result<bool, WriteError> {
+        self.lookups.ready().await;
+        if keld_pipes::postgres::oversized_row_error(&item).is_some() {
+            return Ok(true);
+        }
+        // If the pipe must stop at this record, `prepare` says so.
+        let carried = self.lookups.rehearse(&mut StepRunner::default(), &mut item, false);
+        let Ok(is_kept) = carried.map_or(Ok(false), |it| it.outcome) else { return Ok(true) };
+        let placed =
+            self.place(&self.classes(), item, Ok(is_kept), &mut EventCounts::new()).await?;
+        Ok(placed.is_some_and(|it| it.class.is_empty()))
+    }
+
+    /// Builds the record for `item`, which the transforms have kept, dropped or failed.
+    async fn place(
+        &self,
+        classes: &Classes,
+        item: Item,
+        carried: Result<bool, (String, String)>,
+        tally: &mut EventCounts,
+    ) -> Result<Option<PreparedRecord>, WriteError> {
         let class = self.pipe.class_of(classes, &item);
         let topics = self.topics();
         self.pipe
@@ -404,8 +436,9 @@ impl SourceWriter {
                 is_slow = self.turns.is_overloaded(clock.monotonic());
             }
             let item = item.into_item();
-            let Some(PreparedRecord { class, record }) = self.prepare(classes, item, tally).await?
-            else {
+            // Only the database sources have removals, and they write in transactions.
+            let prepared = self.prepare(classes, item, tally, &mut Vec::new()).await?;
+            let Some(PreparedRecord { class, record }) = prepared else {
                 continue;
             };
             let is_dead_letter = class.is_empty();

@@ -10,7 +10,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use keld_client::{Consumer, ConsumerRecord, ProducerRecord, RebalanceEvent, RewindCause, Schemas};
-use keld_pipes::{Counts, Item, Options, Payload, Transform, TypeHeaders};
+use keld_pipes::{Counts, Item, Options, Payload, RecordKind, StageError, Transform, TypeHeaders};
 use keld_record::Header;
 use keld_schemas::{Leaf, Readable, TypeTree};
 use keld_security::acl::AclOperation;
@@ -28,6 +28,7 @@ use crate::pipe_transactions::{Consumed, PipeTransactions};
 use crate::schema_decoding::{
     Decoding, RecordDecoder, UNTYPED_DECIMALS, has_wrapper, is_untyped_json,
 };
+use crate::step_runner::ConsumedSteps;
 use crate::time_slice::TimeSlice;
 
 const POLL_TIMEOUT: Duration = Duration::from_secs(1);
@@ -39,10 +40,28 @@ const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(30);
 struct TopicCopier<'a> {
     job: &'a PipeContext,
     lookups: &'a Lookups,
+    steps: ConsumedSteps<'a>,
     to: &'a str,
     topics: Topics,
     decoder: RecordDecoder,
     type_headers: TypeHeaders,
+}
+
+/// What the outputs of a consumed record have in common.
+struct Input {
+    source: TopicPartition,
+    /// Whether its value has a header with its types.
+    is_typed: bool,
+    writes_types: bool,
+}
+
+/// The error for a removal that its topic rejects. As a dead letter, it would leave rows behind.
+fn rejected_removal(letter: &DeadLetter) -> PipeError {
+    PipeError::config(format!(
+        "topic {} rejects a delete or a truncation: {}; change the topic's configs, or make \
+         `filter .op != t` the first step to keep the rows of truncated tables",
+        letter.item.topic, letter.reason
+    ))
 }
 
 /// Runs the pipe. Returns the error if it failed, or `None` if it was cancelled.
@@ -61,6 +80,7 @@ pub(crate) async fn run(
     let mut copier = TopicCopier {
         job,
         lookups,
+        steps: ConsumedSteps::new(job, lookups),
         to,
         topics: Topics::new(client, &job.permissions),
         decoder: RecordDecoder::new(client, &job.pipe, Decoding::Topic),
@@ -99,6 +119,7 @@ impl TopicCopier<'_> {
                     }
                     RebalanceEvent::Revoked(partitions) | RebalanceEvent::Lost(partitions) => {
                         inputs.revoke(&partitions);
+                        self.steps.forget();
                     }
                 }
             }
@@ -106,6 +127,7 @@ impl TopicCopier<'_> {
             let recreated = rewinds.filter(|it| it.cause == RewindCause::Recreated);
             let recreated: Vec<TopicPartition> = recreated.map(|it| it.partition).collect();
             if !recreated.is_empty() {
+                self.steps.forget();
                 Box::pin(inputs.start_over(&recreated)).await?;
             }
             inputs.screen(consumer, &mut records).await?;
@@ -145,7 +167,11 @@ impl TopicCopier<'_> {
 
             let origin = (record.partition.clone(), record.offset.get());
             let counts = counts.entry(origin.0.topic.clone()).or_default();
-            let output = match self.transform(record).await? {
+            let mut removals = Vec::new();
+            let transformed = self.transform(record, &mut removals).await?;
+            origins.extend(removals.iter().map(|_| origin.clone()));
+            outputs.append(&mut removals);
+            let output = match transformed {
                 Ok(Some(output)) => {
                     counts.written += 1;
                     output
@@ -176,7 +202,7 @@ impl TopicCopier<'_> {
                 corrected.push(match reason {
                     Some(reason) if record.topic.as_str() != self.job.pipe.errors => {
                         let counts = counts.entry(origin.0.topic.clone()).or_default();
-                        counts.written -= 1;
+                        counts.written = counts.written.saturating_sub(1);
                         counts.errors += 1;
                         self.dead_letter(DeadLetter::rejected(record, reason), origin).await?
                     }
@@ -193,59 +219,96 @@ impl TopicCopier<'_> {
 
     /// Applies the pipe's transforms to a consumed record, and returns the record to produce, or
     /// `None` if a filter drops it. The inner error is a record for the dead-letter topic. The
-    /// outer error stops the pipe.
+    /// outer error stops the pipe. The record may add `removals`, which must be written first.
     async fn transform(
         &mut self,
         record: ConsumerRecord,
+        removals: &mut Vec<ProducerRecord>,
     ) -> Result<Result<Option<ProducerRecord>, Box<DeadLetter>>, PipeError> {
         let steps = &self.job.pipe.steps;
         let source = record.partition.clone();
         let (key, value) = (record.key.clone(), record.value.clone());
         let mut item = consumed_item(record);
-        let mut topic = self.to.to_owned();
         let is_untyped = !steps.is_empty() && is_untyped_json(&item);
         item.is_inspected = is_untyped;
         let has_header = |name: &str| !is_untyped && item.header(name.as_bytes()).is_some();
         let [key_header, value_header] = TypeHeaders::NAMES;
         let is_typed = has_header(value_header);
         let writes_types = self.job.pipe.uses_logical_types || has_header(key_header) || is_typed;
+        let input = Input { source, is_typed, writes_types };
         if steps.is_empty() {
             self.decoder.types.apply(&mut item, writes_types).await?;
-        } else {
-            // Binary data may only look as if it had a schema. A step that needs JSON reports it.
-            let headers = item.headers.clone();
-            let has_schema =
-                !is_untyped && matches!(self.decoder.decode(&mut item).await?, Ok(Some(_)));
-            item.headers = headers;
-            let key_types =
-                if item.key == key { item.key_types.clone() } else { TypeTree::Unknown };
-            let types = if has_schema { TypeTree::Unknown } else { item.types.clone() };
+            return Ok(self.place(item, &input).await?.map(Some));
+        }
 
-            let carried = self.lookups.carry(&mut item);
-            // A key or value that no transform changes keeps its bytes, and so its schema.
+        // Binary data may only look as if it had a schema. A step that needs JSON reports it.
+        let headers = item.headers.clone();
+        let has_schema =
+            !is_untyped && matches!(self.decoder.decode(&mut item).await?, Ok(Some(_)));
+        item.headers = headers;
+        let key_types = if item.key == key { item.key_types.clone() } else { TypeTree::Unknown };
+        let types = if has_schema { TypeTree::Unknown } else { item.types.clone() };
+
+        // A key or value that no transform changes keeps its bytes, and so its schema.
+        let restore = |item: &mut Item| {
             let is_key_hidden = item.hidden_key.is_some() || item.key.is_none();
             if !is_key_hidden && !steps.iter().any(Transform::changes_key) {
-                item.key = key;
-                item.key_types = key_types;
+                item.key.clone_from(&key);
+                item.key_types.clone_from(&key_types);
             } else {
                 item.headers.retain(|(name, _)| name != Schemas::KEY_HEADER);
             }
-            if !steps.iter().any(Transform::changes_value) {
-                item.value = value.map_or(Payload::Nothing, Payload::Bytes);
-                item.types = types;
-            } else {
+            let is_built = item.is_derived && item.kind != RecordKind::Truncation;
+            if is_built || steps.iter().any(Transform::changes_value) {
                 item.headers.retain(|(name, _)| name != Schemas::VALUE_HEADER);
+            } else {
+                item.value = value.clone().map_or(Payload::Nothing, Payload::Bytes);
+                item.types.clone_from(&types);
             }
-            match carried {
-                Ok(true) => {}
-                Ok(false) => return Ok(Ok(None)),
-                Err((stage, reason)) => return Ok(Err(DeadLetter { item, stage, reason }.into())),
+        };
+
+        let carried = self.steps.carry(self.job, &mut item).await?;
+        for mut removal in carried.removals {
+            // The readers of this topic expect the input's schema, and not JSON.
+            let needs_schema = has_schema && !steps.iter().any(Transform::changes_value);
+            if needs_schema && removal.kind == RecordKind::Delete && removal.key.is_some() {
+                removal.value = Payload::Nothing;
             }
-            // A route to an input topic is refused as a loop, so only a route changes this.
-            if item.topic != source.topic.as_str() {
-                topic = std::mem::take(&mut item.topic);
+            if removal.kind != RecordKind::SnapshotEnd {
+                restore(&mut removal);
+            }
+            let placed = Box::pin(self.place(removal, &input)).await?;
+            let removal = placed.map_err(|letter| rejected_removal(&letter))?;
+            let is_same =
+                |it: &ProducerRecord| it.topic == removal.topic && it.value == removal.value;
+            if !removals.iter().any(is_same) {
+                removals.push(removal);
             }
         }
+
+        if carried.outcome == Ok(false) {
+            return Ok(Ok(None));
+        }
+        restore(&mut item);
+        if let Err(StageError { stage, error }) = carried.outcome {
+            return Ok(Err(DeadLetter { item, stage, reason: error.to_string() }.into()));
+        }
+        Ok(self.place(item, &input).await?.map(Some))
+    }
+
+    /// Builds the record for a transformed `item`, and creates its topic if that is missing. The
+    /// inner error is for a record that the topic would reject.
+    async fn place(
+        &mut self,
+        mut item: Item,
+        &Input { ref source, is_typed, writes_types }: &Input,
+    ) -> Result<Result<ProducerRecord, Box<DeadLetter>>, PipeError> {
+        let steps = &self.job.pipe.steps;
+        // A route to an input topic is refused as a loop, so only a route changes this.
+        let topic = match item.topic == source.topic.as_str() {
+            true => self.to.to_owned(),
+            false => std::mem::take(&mut item.topic),
+        };
         // JSON without a schema gets no header just because `compute` has copied its timestamp.
         if !is_typed
             && item.types.ordinary() == TypeTree::Unknown
@@ -277,7 +340,7 @@ impl TopicCopier<'_> {
         self.job.pipe.check_key(&item, limits.is_compacted).map_err(PipeError::config)?;
         let output = self.output(TopicName::new(topic), item, source.partition);
         Ok(match self.topics.violation(limits, &output).await {
-            None => Ok(Some(output)),
+            None => Ok(output),
             Some(reason) => Err(DeadLetter::rejected(output, reason).into()),
         })
     }
@@ -305,6 +368,11 @@ impl TopicCopier<'_> {
         mut letter: DeadLetter,
         (input, offset): &(TopicPartition, i64),
     ) -> Result<ProducerRecord, PipeError> {
+        if letter.stage == "produce"
+            && RecordKind::of(&letter.item, false) == RecordKind::Truncation
+        {
+            return Err(rejected_removal(&letter));
+        }
         letter.item.topic = input.topic.to_string();
         (letter.item.partition, letter.item.offset) = (input.partition.get(), *offset);
         let (pipe, class) = (&self.job.pipe, self.job.classes.borrow().strictest());

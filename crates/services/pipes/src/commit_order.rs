@@ -5,13 +5,11 @@
 
 use serde::{Deserialize, Serialize};
 
+pub use crate::change_event::ORDER;
 use crate::change_event::{ChangeEvent, source_lsn};
 use crate::pipe::{Setting, SettingType};
 use crate::pipe_record::Item;
 use crate::postgres::OLD_KEY;
-
-/// The header with a record's unit and its index in that unit, as `UNIT.INDEX`.
-pub const ORDER: &str = "__keld.order";
 
 /// The setting with which a CDC source numbers its records.
 pub const TRANSACTIONS: Setting = Setting {

@@ -251,6 +251,12 @@ pub enum RecordError {
     /// The named transform has failed, and its error may quote a value that the pipe hides.
     #[error("`{0}` failed, for a reason that may quote a hidden field: `keld pipe test` shows it")]
     Concealed(String),
+    /// A condition needs a large value that the change event lacks.
+    #[error(
+        "the condition needs a large value that the change has left unchanged, and so lacks: set \
+         REPLICA IDENTITY FULL on the source table"
+    )]
+    Unchanged,
     /// The expression of `compute` fails on the record's values.
     #[error("cannot compute the field: {0}")]
     Compute(String),

@@ -4,6 +4,7 @@
 //! that spells a number counts as one, because CSV cells and PostgreSQL decimals are strings. As in
 //! SQL, an operation on a missing field or `null` gives `null`.
 
+pub(crate) mod inputs;
 mod parser;
 #[cfg(test)]
 mod tests;

@@ -1,6 +1,8 @@
 //! Lookup data for transforms: the latest value per key for `enrich`, and the latest schema for
 //! `convert`.
 
+mod versions;
+
 use std::collections::BTreeMap;
 
 use keld_schemas::avro::NewField;
@@ -9,9 +11,10 @@ use keld_schemas::decimal;
 use keld_schemas::{Leaf, Node, NodeMut, Readable, Segment, TypeTree};
 use serde_json::Value;
 
-use crate::change_event::{ChangeEvent, ChangeKind, LiteralColumns, unwrap_payload};
+use self::versions::{Removals, Version};
+use crate::change_event::{ChangeEvent, ChangeKind, LiteralColumns, ORDER, unwrap_payload};
 use crate::error::LookupTablesFull;
-use crate::pipe_record::{Item, LatestSchema, Payload, lossless_text};
+use crate::pipe_record::{Item, LatestSchema, Payload, RecordKind, lossless_text};
 use crate::schema_serializer::RegisteredSchema;
 
 /// The estimated memory overhead per record in bytes.
@@ -46,12 +49,14 @@ struct Table {
     shared_types: Vec<TypeTree>,
     /// The new fields of the last older row, which the next one shares if it lacks the same.
     latest: Option<LatestSchema>,
+    removals: Removals,
 }
 
 /// The latest value of a key.
 #[derive(Clone, Debug)]
 pub(crate) struct Row {
     text: Box<str>,
+    version: Version,
     types: TypeTree,
     /// The memory of `types` and `latest`, unless they are shared.
     type_bytes: usize,
@@ -71,6 +76,16 @@ impl Row {
 }
 
 impl Table {
+    /// Removes the rows that `is_removed` selects. Returns the memory that this frees.
+    fn remove_rows(&mut self, is_removed: impl Fn(&Version) -> bool) -> u64 {
+        let rows = self.rows.extract_if(.., |_, row| is_removed(&row.version));
+        let row_bytes: u64 = rows.map(|(name, row)| row.bytes(&name)).sum();
+        let keys = self.typed_keys.extract_if(.., |_, typed| !self.rows.contains_key(typed));
+        let key_bytes =
+            keys.map(|(plain, typed)| (plain.len() + typed.len()) as u64 + RECORD_BYTES);
+        row_bytes + key_bytes.sum::<u64>()
+    }
+
     /// Returns a shared copy of `types` if there is room for one, and else `types` with their memory.
     fn share(&mut self, types: TypeTree) -> (TypeTree, usize) {
         if let Some(shared) = self.shared_types.iter().find(|it| **it == types) {
@@ -119,9 +134,25 @@ impl LookupTables {
     /// Like [`Self::put`], for a decoded record with its types.
     pub fn put_decoded(&mut self, mut item: Item) -> Result<(), LookupTablesFull> {
         let form = self.is_typed.then(|| self.readable());
-        let (Some(table), Some(key)) = (self.topics.get_mut(&item.topic), item.key.take()) else {
+        let Some(table) = self.topics.get_mut(&item.topic) else { return Ok(()) };
+        let kind = RecordKind::of(&item, false);
+        let version = Version::of(&mut item, kind);
+        if table.removals.note_snapshot(&version) {
+            let removals = table.removals.clone();
+            self.bytes -= table.remove_rows(|row| removals.is_replaced(row));
+        }
+        if version.mark.is_empty || table.removals.is_replaced(&version) {
+            return Ok(());
+        }
+        if kind == RecordKind::Truncation {
+            table.removals.note_truncation(version);
+            self.bytes -= table.remove_rows(|row| version.truncates(row));
+            return Ok(());
+        }
+        let Some(key) = item.key.take().filter(|_| !table.removals.is_truncated(&version)) else {
             return Ok(());
         };
+
         let plain = name_of(&key);
         let typed = typed_name_of(&key, &item.key_types).filter(|it| *it != plain);
 
@@ -146,7 +177,7 @@ impl LookupTables {
                 table.latest = Some(own.clone());
             }
             let latest = item.latest.as_ref().and(table.latest.clone());
-            let row = Row { text: value.to_string().into(), types, type_bytes, latest };
+            let row = Row { text: value.to_string().into(), version, types, type_bytes, latest };
             self.bytes += row.bytes(&name) + typed.as_deref().map_or(0, size);
             table.typed_keys.extend(typed.map(|typed| (plain.as_str().into(), typed)));
             table.rows.insert(name, row);
@@ -225,6 +256,7 @@ fn stored_value(
     form: Option<Readable>,
     old: Option<&Row>,
 ) -> Option<(Value, TypeTree)> {
+    let is_flattened = item.header(ORDER.as_bytes()).is_some();
     let Ok(mut root) = item.node_mut() else {
         // A value that is not JSON is looked up as text.
         return Some((lossless_text(&item.bytes()?).into_owned().into(), TypeTree::Unknown));
@@ -235,6 +267,9 @@ fn stored_value(
     }
 
     let ChangeEvent { kind, mut row, source, .. } = ChangeEvent::new(root.value.take());
+    if kind == ChangeKind::Delete {
+        return None;
+    }
     let is_event = kind != ChangeKind::Plain;
     let mut types = if is_event { root.types.field("after").clone() } else { root.types.clone() };
 
@@ -246,8 +281,8 @@ fn stored_value(
         latest.fields = latest.fields.iter().filter_map(of_row).collect();
     }
 
-    let cells = row.as_object_mut().filter(|_| is_event).into_iter().flatten();
-    let literals = LiteralColumns::of_source(&source);
+    let cells = row.as_object_mut().filter(|_| is_event || is_flattened).into_iter().flatten();
+    let literals = LiteralColumns::of_record(&source, &item.headers);
     for (name, cell) in cells.filter(|(name, cell)| literals.is_unchanged(name, cell)) {
         let (old, old_types) = old.map(Row::read).unwrap_or_default();
         cell.clone_from(&old[name.as_str()]);
@@ -289,7 +324,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::change_event::UNCHANGED;
+    use crate::change_event::{SNAPSHOT, UNCHANGED};
 
     #[test]
     fn the_wrapper_of_kafka_connect_is_removed_from_keys_and_values() {
@@ -371,6 +406,38 @@ mod tests {
         assert_eq!(found(json!("12e4")), Some(json!("text")));
         assert_eq!((found(json!(7)), found(json!(8))), (None, None));
         assert_eq!(latest.get("b", &json!(5)), None);
+    }
+
+    #[test]
+    fn truncations_and_repeated_snapshots_remove_rows_in_any_order_of_partitions() {
+        let event =
+            |partition, timestamp_ms, op: &str, id: Option<i64>, snapshot: Option<&str>| Item {
+                topic: "a".to_owned(),
+                partition,
+                key: id.map(|id| id.to_string().into()),
+                headers: snapshot
+                    .iter()
+                    .map(|id| (SNAPSHOT.into(), Some(id.to_string().into())))
+                    .collect(),
+                ..Item::new(json!({ "op": op, "after": id }), timestamp_ms)
+            };
+        let first = [event(0, 1, "c", Some(1), None), event(0, 5, "t", None, None)];
+        let second = [event(1, 2, "c", Some(2), None), event(1, 6, "c", Some(3), None)];
+        let snapshot = [event(2, 8, "r", Some(4), Some("7"))];
+
+        for (partitions, expected) in [
+            (vec![&first[..], &second], 3),
+            (vec![&second[..], &first], 3),
+            (vec![&second[..], &first, &snapshot], 4),
+            (vec![&snapshot[..], &second, &first], 4),
+        ] {
+            let mut latest = LookupTables::new(["a"].into_iter(), 1000);
+            for item in partitions.concat() {
+                latest.put_decoded(item).expect("room");
+            }
+            let found: Vec<_> = (1..5).filter_map(|id| latest.get("a", &json!(id))).collect();
+            assert_eq!((found, latest.bytes), (vec![json!(expected)], RECORD_BYTES + 2));
+        }
     }
 
     #[test]

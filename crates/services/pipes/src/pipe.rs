@@ -477,6 +477,11 @@ impl Pipe {
         self.steps.last().and_then(Transform::subject)
     }
 
+    /// The setting `enrich.bytes.max`.
+    pub(crate) fn lookup_bytes_max(&self) -> u64 {
+        self.latest_bytes_max
+    }
+
     /// Creates empty lookup tables for the topics that the pipe's `enrich` transforms read.
     pub fn latest(&self) -> LookupTables {
         let mut tables = LookupTables::new(self.lookup_topics(), self.latest_bytes_max);

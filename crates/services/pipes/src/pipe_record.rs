@@ -13,6 +13,7 @@ use keld_schemas::{Node, NodeMut, Schema, Segment, TypeTree};
 
 use crate::error::RecordError;
 use crate::hiding_state::{HiddenKey, Provenance};
+use crate::literal_placeholders::LiteralColumns;
 
 /// The bytes that the JSON text of a small record takes.
 const TEXT_CAPACITY: usize = 256;
@@ -35,6 +36,13 @@ pub struct Item {
     pub value: Payload,
     /// The record headers.
     pub headers: Vec<(Bytes, Option<Bytes>)>,
+    /// Its effect on the row of its key. Only a pipe with transforms sets it, before the first one.
+    pub kind: RecordKind,
+    /// Whether it is a removal that the pipe writes beside the record at the same offset.
+    pub is_derived: bool,
+    /// `Some` if its row may have placeholders for unchanged values, with the columns that only
+    /// look like one.
+    pub literals: Option<LiteralColumns>,
     /// The log level that the client gave the event, in lower case, or empty if it gave none.
     pub level: String,
     /// The event class, if a `class` transform has set one.
@@ -72,6 +80,40 @@ pub struct Item {
     pub provenance: Option<Box<Provenance>>,
     /// Set if a `mask` or `remove` has changed the key.
     pub hidden_key: Option<HiddenKey>,
+}
+
+/// The effect of a record on the row of its key.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum RecordKind {
+    /// A record that is not known to belong to a table. It replaces no earlier one.
+    #[default]
+    Event,
+    /// A value without an envelope that replaces the row of its key.
+    Row,
+    /// A change event for a key that had no row.
+    Insert,
+    /// A change event for a key that may have had a row.
+    Update,
+    /// A change event with `"op":"d"`.
+    Delete,
+    /// A record without a value.
+    Tombstone,
+    /// A change event with `"op":"t"`, also that of a repeated snapshot without rows.
+    Truncation,
+    /// A tombstone that only marks the end of a repeated snapshot.
+    SnapshotEnd,
+}
+
+impl RecordKind {
+    /// Whether the record removes rows.
+    pub fn is_removal(self) -> bool {
+        matches!(self, Self::Delete | Self::Tombstone | Self::Truncation | Self::SnapshotEnd)
+    }
+
+    /// Whether the record has an envelope.
+    pub fn is_change_event(self) -> bool {
+        matches!(self, Self::Insert | Self::Update | Self::Delete | Self::Truncation)
+    }
 }
 
 /// The latest Avro schema of an older value's topic.
@@ -223,6 +265,11 @@ impl Item {
 
     /// Whether the item satisfies `condition`.
     pub fn is(&self, condition: &Condition) -> Result<bool, RecordError> {
+        self.with_view(|view| condition.holds(view)).map_err(RecordError::Undecided)
+    }
+
+    /// Calls `read` with the item as a condition sees it.
+    pub(crate) fn with_view<T>(&self, read: impl FnOnce(&RecordView<'_>) -> T) -> T {
         let header = |name: &[u8]| self.header(name);
         let view = RecordView {
             topic: &self.topic,
@@ -238,6 +285,6 @@ impl Item {
             types: [&self.key_types, &self.types],
             header: &header,
         };
-        condition.holds(&view).map_err(RecordError::Undecided)
+        read(&view)
     }
 }

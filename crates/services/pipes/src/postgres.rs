@@ -56,12 +56,13 @@ pub const EPOCH_US: i64 = 946_684_800_000_000;
 /// The name of the Debezium header that carries a row's new key. A change of a row's key is emitted
 /// as a delete event and an insert event. The delete event has this header, and the insert event
 /// has one with the old key.
-pub(crate) const NEW_KEY: &str = "__debezium.newkey";
-pub(crate) const OLD_KEY: &str = "__debezium.oldkey";
+pub const NEW_KEY: &str = "__debezium.newkey";
+/// The header of the insert event that follows [`NEW_KEY`].
+pub const OLD_KEY: &str = "__debezium.oldkey";
 
 /// The name of a header that marks a change of a row's key in which PostgreSQL omitted an unchanged
 /// TOAST value. Both the delete event and the insert event of the key change carry it.
-pub(crate) const HAS_UNCHANGED: &str = "__keld.unchanged";
+pub const HAS_UNCHANGED: &str = "__keld.unchanged";
 
 /// The maximum length of a topic name.
 const TOPIC_CHARS_MAX: usize = 249;

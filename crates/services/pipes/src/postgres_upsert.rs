@@ -144,7 +144,8 @@ impl TargetTable {
                 }
                 Operation::Delete(..) if self.keys.is_empty() => {
                     // The tombstone that follows a delete event of such a table names no row.
-                    if item.key.is_none() && item.value == Payload::Nothing {
+                    // A derived one is for a row that a step has kept out of this log of changes.
+                    if (item.key.is_none() || item.is_derived) && item.value == Payload::Nothing {
                         continue;
                     }
                     let reason = "has no primary key, so a row cannot be deleted";

@@ -19,6 +19,7 @@
 //!
 //! Conditions have the syntax of `keld consume --where`.
 
+pub(crate) mod changes;
 pub(crate) mod hiding;
 mod log4j_pattern;
 mod mask;

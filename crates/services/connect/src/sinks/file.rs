@@ -15,6 +15,7 @@ use keld_env::{Disk, File, OpenMode};
 use keld_pipes::{Item, Kind, Payload, Setting, SettingType};
 use keld_types::TopicPartition;
 
+use super::deletions::deletion;
 use crate::connector_traits::{Batch, Sink, SinkContext, SinkFuture, SinkKind, WriteOutcome};
 use crate::pipe_error::PipeError;
 use crate::worker_context::WorkerContext;
@@ -124,6 +125,9 @@ impl Sink for FileSink {
 /// Formats a record's value as one line of the output file. A value that contains line breaks is
 /// encoded as JSON.
 fn line(item: &Item) -> String {
+    if let Some(deletion) = deletion(item) {
+        return deletion.to_string();
+    }
     let text = item.text();
     if !text.contains(['\n', '\r']) {
         return text.into_owned();
@@ -217,5 +221,8 @@ mod tests {
         assert_eq!(of("{\n \"a\": 1 }"), "{\"a\":1}");
         assert_eq!(of("two\nlines"), "\"two\\nlines\"");
         assert_eq!(line(&Item::default()), "null");
+        let deleted = |key: &'static str| line(&Item { key: Some(key.into()), ..Item::default() });
+        assert_eq!(deleted("7"), r#"{"__deleted":true,"__key":"7"}"#);
+        assert_eq!(deleted("{\"id\":\n7}"), r#"{"__deleted":true,"__key":{"id":7}}"#);
     }
 }

@@ -12,11 +12,12 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use jiff::fmt::rfc2822::DateTimeParser;
 use keld_env::Clock;
-use keld_pipes::{Item, Kind, Options, Payload, Setting, SettingType, timestamps};
+use keld_pipes::{Item, Kind, Options, Payload, Setting, SettingType, lossless_text, timestamps};
 use keld_transport::https::{Endpoint, HttpResponse, Request};
 use keld_types::TopicPartition;
 use serde_json::{Value, json};
 
+use super::deletions::{deleted_key, deletion};
 use crate::connector_traits::{Batch, Sink, SinkContext, SinkFuture, SinkKind, WriteOutcome};
 use crate::pipe_error::PipeError;
 use crate::worker_context::{CA_CERTIFICATES, WorkerContext};
@@ -201,10 +202,8 @@ impl HttpSink {
         let key = match (items.first(), items.last()) {
             (Some(first), Some(last)) => {
                 let place = format!("{}-{}", first.topic, first.partition);
-                format!(
-                    "Idempotency-Key: {}-{place}-{}-{}\r\n",
-                    self.pipe, first.offset, last.offset
-                )
+                let [first, last] = [first, last].map(position);
+                format!("Idempotency-Key: {}-{place}-{first}-{last}\r\n", self.pipe)
             }
             _ => String::new(),
         };
@@ -225,7 +224,7 @@ impl HttpSink {
     fn body(&self, items: &[Item]) -> String {
         let values = items.iter().map(|item| match &*self.format {
             "cloudevents" => self.cloud_event(item),
-            _ => value(item),
+            _ => deletion(item).unwrap_or_else(|| value(item)),
         });
         match &*self.format {
             "ndjson" => values.map(|value| format!("{value}\n")).collect(),
@@ -234,15 +233,25 @@ impl HttpSink {
     }
 
     fn cloud_event(&self, item: &Item) -> Value {
-        json!({
+        let mut event = json!({
             "specversion": "1.0",
-            "id": format!("{}/{}/{}", item.topic, item.partition, item.offset),
+            "id": format!("{}/{}/{}", item.topic, item.partition, position(item)),
             "source": format!("keld/{}", self.pipe),
             "type": item.topic,
             "time": timestamps::text(item.timestamp_ms.saturating_mul(1_000_000)),
             "data": value(item),
-        })
+        });
+        if let Some(key) = deleted_key(item) {
+            event["deleted"] = true.into();
+            event["partitionkey"] = lossless_text(key).into();
+        }
+        event
     }
+}
+
+/// A record's offset. A delete that the steps have derived must not look like a duplicate of it.
+fn position(item: &Item) -> String {
+    format!("{}{}", item.offset, if item.is_derived { "d" } else { "" })
 }
 
 /// Returns a record's value as JSON. A value that is not valid JSON becomes a JSON string.

@@ -6,30 +6,43 @@
 //! | status | action |
 //! |---|---|
 //! | 2xx, 404 for a delete, 409 for a create | done |
+//! | 409 for a version | the record is sent again without one |
 //! | 400, except for the errors of an index | the record goes to the dead-letter topic |
 //! | any other | the batch is retried after a backoff |
 //!
 //! A request that gets 413 is split. An index that turns out to be a data stream is written with
 //! `create`.
 
+mod actions;
+mod api;
+mod cuts;
 mod document_ids;
+mod sweep;
+mod unchanged_values;
 
-use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use keld_env::Clock;
-use keld_pipes::{Item, Kind, Setting, SettingType, timestamps};
+use keld_env::{Clock, Monotonic};
+use keld_pipes::postgres::OLD_KEY;
+use keld_pipes::{Item, Kind, Payload, RecordKind, Setting, SettingType, timestamps};
 use keld_transport::https::{Endpoint, HttpResponse, Request};
 use keld_types::TopicPartition;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use self::actions::{Action, DocumentName, Operation};
+use self::api::{SearchApi, url_of};
+use self::cuts::Cuts;
 use self::document_ids::{DocumentIds, IdMode, Target};
+use self::sweep::{Progress, Sweep};
+use self::unchanged_values::fill;
 use super::http::{HEADER, endpoint, head, retriable, summary, value};
-use crate::connector_traits::{Batch, Sink, SinkContext, SinkFuture, SinkKind, WriteOutcome};
+use crate::connector_traits::{
+    Batch, Review, Sink, SinkContext, SinkFuture, SinkKind, WriteOutcome,
+};
 use crate::pipe_error::PipeError;
 use crate::worker_context::CA_CERTIFICATES;
 
@@ -96,10 +109,35 @@ const INDEX_ERRORS: [&str; 6] = [
 /// stream.
 const NEEDS_CREATE: &str = "op_type of create";
 
+/// How long sweeps may run before the sink writes new records again.
+const SWEEP_TIME_MAX: Duration = Duration::from_secs(2);
+
+/// How long the insert of a key change waits for its delete, which has its unchanged values.
+const KEY_CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
+
+const AWAITS_OLD_KEY: &str = "another partition has the delete event of this key change";
+
+const UNKNOWN_VALUE: &str = "the change lacks an unchanged large value, and no document has it: \
+    run `keld pipe resync`, and set REPLICA IDENTITY FULL if a step selects the rows";
+
+/// The positions of records, each with the reason why it goes to the dead-letter topic.
+type Refused = Vec<(usize, String)>;
+
 struct OpenSearchSink {
-    ctx: SinkContext,
+    api: SearchApi,
     indexer: Indexer,
-    ids: BTreeMap<TopicPartition, DocumentIds>,
+    partitions: BTreeMap<TopicPartition, PartitionState>,
+}
+
+#[derive(Default)]
+struct PartitionState {
+    /// `None` until it is first needed.
+    ids: Option<DocumentIds>,
+    cuts: Cuts,
+    /// The unfinished sweeps, by the topic of their cut.
+    sweeps: BTreeMap<String, Sweep>,
+    /// The offset of the last deferred record, and when it was first deferred.
+    waiting: Option<(i64, Monotonic)>,
 }
 
 /// Sends records to the bulk API.
@@ -112,6 +150,8 @@ struct Indexer {
     head: String,
     index: String,
     mode: IdMode,
+    /// When the sink was opened, in milliseconds since the epoch.
+    opened_ms: i64,
     body_bytes_max: usize,
     /// The names of the OpenSearch indexes that are known to be data streams.
     data_streams: BTreeSet<String>,
@@ -121,10 +161,8 @@ fn open(ctx: SinkContext) -> SinkFuture {
     Box::pin(async move {
         let options = &ctx.options;
         let url = options.text("url");
-        let (url, query) = url.split_at(url.find('?').unwrap_or(url.len()));
-        let url = url.trim_end_matches('/');
-        let endpoint =
-            endpoint(&ctx.worker, options, "sink.url", format!("{url}/_bulk{query}")).await?;
+        let endpoint = endpoint(&ctx.worker, options, "sink.url", url_of(url, "_bulk")).await?;
+        let url = url.split('?').next().unwrap_or_default().trim_end_matches('/');
         let indexer = Indexer {
             clock: Arc::clone(&ctx.worker.env.clock),
             endpoint,
@@ -132,10 +170,12 @@ fn open(ctx: SinkContext) -> SinkFuture {
             head: head(options, "application/x-ndjson")?,
             index: options.text("index").to_owned(),
             mode: IdMode::of(options),
+            opened_ms: ctx.worker.env.clock.wall_ms(),
             body_bytes_max: BODY_BYTES_MAX,
             data_streams: BTreeSet::new(),
         };
-        Ok(Box::new(OpenSearchSink { ctx, indexer, ids: BTreeMap::new() }) as Box<dyn Sink>)
+        let api = SearchApi::new(ctx);
+        Ok(Box::new(OpenSearchSink { api, indexer, partitions: BTreeMap::new() }) as Box<dyn Sink>)
     })
 }
 
@@ -159,15 +199,22 @@ struct ActionResult {
     error: Value,
 }
 
-/// Parses an OpenSearch bulk response, and returns each rejected document's position in the request
-/// with the reason. An error means that the request must be retried.
-fn rejected_documents(body: &[u8], count: usize) -> Result<Vec<(usize, String)>, PipeError> {
+/// The actions that have not succeeded, by their index.
+#[derive(PartialEq, Eq, Debug, Default)]
+struct BulkOutcome {
+    rejected: Refused,
+    /// Those whose document has a later version.
+    conflicts: Vec<usize>,
+}
+
+/// Parses the response to `count` actions. An error means that the request must be retried.
+fn bulk_outcome(body: &[u8], count: usize) -> Result<BulkOutcome, PipeError> {
     let response = serde_json::from_str::<BulkResponse>(&String::from_utf8_lossy(body)).ok();
     let response = response.filter(|response| response.items.len() == count);
     let response = response.ok_or_else(|| {
         PipeError::config("the response is not a bulk API response: check sink.url")
     })?;
-    let mut rejected = Vec::new();
+    let mut outcome = BulkOutcome::default();
     for (index, item) in response.items.iter().enumerate() {
         let result = match item {
             BulkItem::Delete(ActionResult { status: 404, .. })
@@ -175,6 +222,10 @@ fn rejected_documents(body: &[u8], count: usize) -> Result<Vec<(usize, String)>,
             BulkItem::Index(result) | BulkItem::Create(result) | BulkItem::Delete(result) => result,
         };
         if (200..300).contains(&result.status) {
+            continue;
+        }
+        if result.status == 409 {
+            outcome.conflicts.push(index);
             continue;
         }
         let part = |name: &str| result.error[name].as_str().unwrap_or_default();
@@ -185,9 +236,9 @@ fn rejected_documents(body: &[u8], count: usize) -> Result<Vec<(usize, String)>,
         if result.status != 400 || is_index_error {
             return Err(PipeError::of_http(result.status, Duration::ZERO, reason));
         }
-        rejected.push((index, reason));
+        outcome.rejected.push((index, reason));
     }
-    Ok(rejected)
+    Ok(outcome)
 }
 
 /// Parses an OpenSearch bulk response, and returns the positions of the actions that failed
@@ -209,34 +260,68 @@ impl Indexer {
         self.index.replace("{topic}", topic).to_lowercase()
     }
 
-    /// Returns the newline-delimited JSON that represents `item` in an OpenSearch bulk request.
-    fn lines(&self, ids: &DocumentIds, item: &Item) -> Result<String, PipeError> {
+    /// The action for the record at `position` of a batch, unless it only changes the `cuts`.
+    fn action(
+        &self,
+        (ids, cuts): (&DocumentIds, &mut Cuts),
+        position: usize,
+        item: &Item,
+    ) -> Result<Option<Action>, PipeError> {
         let index = self.index_of(&item.topic);
+        let is_data_stream = self.data_streams.contains(&index);
+        let keeps_rows = ids.keeps_rows() && !is_data_stream;
+        let kind = ids.kind(item);
         let value = value(item);
-        let Target { id, is_deleted } =
-            ids.target(item, &value, self.data_streams.contains(&index))?;
+        let version = keeps_rows.then(|| cuts.add(item, kind, &value, self.opened_ms));
+        if kind == RecordKind::SnapshotEnd
+            || keeps_rows && kind == RecordKind::Truncation
+            || !keeps_rows && item.is_derived && item.value == Payload::Nothing
+        {
+            return Ok(None);
+        }
+
+        let Target { id, is_row } = ids.target(item, kind, is_data_stream)?;
         if id.is_empty() || id.len() > ID_BYTES_MAX {
             return Err(PipeError::data(format!(
                 "a document ID must have 1 to {ID_BYTES_MAX} bytes, not {}",
                 id.len()
             )));
         }
-        let target = json!({ "_index": index, "_id": id });
-        if is_deleted {
-            return Ok(format!("{}\n", json!({ "delete": target })));
-        }
-        let mut document = match value {
-            document @ Value::Object(_) => document,
+        let mut source = match value {
+            source @ Value::Object(_) => source,
             other => json!({ "value": other }),
         };
-        if !self.data_streams.contains(&index) {
-            return Ok(format!("{}\n{document}\n", json!({ "index": target })));
+        let operation = if is_row && kind.is_removal() {
+            Operation::Delete
+        } else if is_data_stream {
+            if source.get("@timestamp").is_none() {
+                source["@timestamp"] =
+                    timestamps::text(item.timestamp_ms.saturating_mul(1_000_000)).into();
+            }
+            Operation::Create(source)
+        } else {
+            let version = version.filter(|_| is_row || kind.is_change_event());
+            Operation::Index { source, version }
+        };
+        Ok(Some(Action { position, document: DocumentName { index, id }, operation, is_row }))
+    }
+
+    /// The actions for `items`, and the records that can have none.
+    fn actions(
+        &self,
+        ids: &DocumentIds,
+        cuts: &mut Cuts,
+        items: &[Item],
+    ) -> (Vec<Action>, Refused) {
+        let mut actions = Vec::with_capacity(items.len());
+        let mut refused = Vec::new();
+        for (position, item) in items.iter().enumerate() {
+            match self.action((ids, cuts), position, item) {
+                Ok(action) => actions.extend(action),
+                Err(error) => refused.push((position, error.to_string())),
+            }
         }
-        if document.get("@timestamp").is_none() {
-            document["@timestamp"] =
-                timestamps::text(item.timestamp_ms.saturating_mul(1_000_000)).into();
-        }
-        Ok(format!("{}\n{document}\n", json!({ "create": target })))
+        (actions, refused)
     }
 
     async fn send(&self, body: &str) -> Result<HttpResponse, PipeError> {
@@ -250,72 +335,152 @@ impl Indexer {
         self.endpoint.ask(request).await.map_err(PipeError::unavailable)
     }
 
-    /// Indexes records as OpenSearch documents. Returns the position of each rejected record in
-    /// `items`, with the reason.
-    async fn index(
-        &mut self,
-        ids: &DocumentIds,
-        items: &[Item],
-    ) -> Result<Vec<(usize, String)>, PipeError> {
-        let (mut refused, mut documents) = (Vec::new(), Vec::new());
-        for (index, item) in items.iter().enumerate() {
-            match self.lines(ids, item) {
-                Ok(lines) => documents.push((index, lines)),
-                Err(error) => refused.push((index, error.to_string())),
-            }
-        }
-        let mut rest = &documents[..];
-        while !rest.is_empty() {
+    /// Sends `actions` in as many requests as their size needs. An error may have revealed a data
+    /// stream, for which they must be built again.
+    async fn send_all(&mut self, actions: &[Action]) -> Result<BulkOutcome, PipeError> {
+        let lines: Vec<String> = actions.iter().map(Action::lines).collect();
+        let mut outcome = BulkOutcome::default();
+        let mut start = 0;
+        while start < lines.len() {
             let mut bytes = 0;
-            let fitting = rest.iter().take_while(|(_, lines)| {
+            let fitting = lines[start..].iter().take_while(|lines| {
                 bytes += lines.len();
                 bytes <= self.body_bytes_max
             });
-            let (sent, later) = rest.split_at(fitting.count().max(1));
-            let body: String = sent.iter().map(|(_, lines)| &**lines).collect();
+            let count = fitting.count().max(1);
+            let body = lines[start..start + count].concat();
+
             let answer = self.send(&body).await?;
-            match (answer.status, sent) {
+            match (answer.status, count) {
                 (200, _) => {
-                    let rejected = rejected_documents(&answer.body, sent.len());
+                    let part = bulk_outcome(&answer.body, count);
                     // A data stream is append-only, so it cannot hold one document per key.
-                    if rejected.is_err() && self.mode != IdMode::Key {
+                    if part.is_err() && self.mode != IdMode::Key {
                         let streams = sent_to_data_streams(&answer.body).into_iter();
-                        let streams = streams.filter_map(|at| items.get(sent.get(at)?.0));
-                        let names: Vec<_> = streams.map(|it| self.index_of(&it.topic)).collect();
-                        self.data_streams.extend(names);
+                        let streams = streams.filter_map(|at| actions.get(start + at));
+                        self.data_streams.extend(streams.map(|it| it.document.index.clone()));
                     }
-                    let rejected = rejected?.into_iter();
-                    refused.extend(
-                        rejected.filter_map(|(at, reason)| Some((sent.get(at)?.0, reason))),
-                    );
+                    let BulkOutcome { rejected, conflicts } = part?;
+                    outcome
+                        .rejected
+                        .extend(rejected.into_iter().map(|(at, why)| (start + at, why)));
+                    outcome.conflicts.extend(conflicts.into_iter().map(|at| start + at));
                 }
-                (413, [(index, _)]) => refused.push((*index, summary(&answer))),
+                (413, 1) => outcome.rejected.push((start, summary(&answer))),
                 (413, _) => {
                     self.body_bytes_max = body.len() / 2;
                     continue;
                 }
                 _ => return Err(retriable(&answer, self.clock.wall_ms())),
             }
-            rest = later;
+            start += count;
         }
-        Ok(refused)
+        Ok(outcome)
     }
 
-    /// Indexes `items`, again after each data stream that this reveals.
-    async fn write(
-        &mut self,
-        ids: &DocumentIds,
-        items: &[Item],
-    ) -> Result<WriteOutcome, PipeError> {
-        let indexed = loop {
-            let known = self.data_streams.len();
-            let indexed = self.index(ids, items).await;
-            if self.data_streams.len() == known {
-                break indexed;
+    /// Applies the actions of a batch, and returns the records that the server has rejected.
+    async fn apply(&mut self, mut actions: Vec<Action>) -> Result<Refused, PipeError> {
+        let mut refused = BTreeMap::new();
+        for _ in 0..2 {
+            let BulkOutcome { rejected, conflicts } = self.send_all(&actions).await?;
+            let of_record = |(at, reason): (usize, _)| Some((actions.get(at)?.position, reason));
+            refused.extend(rejected.into_iter().filter_map(of_record));
+            if conflicts.is_empty() {
+                return Ok(refused.into_iter().collect());
+            }
+
+            // A later record wins even with an earlier timestamp. The server then counts the version.
+            let outdated = conflicts.into_iter().filter_map(|at| actions.get(at));
+            let outdated: BTreeSet<_> = outdated.map(|it| it.document.clone()).collect();
+            actions.retain(|action| outdated.contains(&action.document));
+            for action in &mut actions {
+                if let Operation::Index { version, .. } = &mut action.operation {
+                    *version = None;
+                }
+            }
+        }
+        Err(PipeError::unavailable("another writer keeps changing the documents"))
+    }
+}
+
+impl OpenSearchSink {
+    async fn write_batch(&mut self, batch: &Batch) -> Result<WriteOutcome, PipeError> {
+        let state = self.partitions.entry(batch.partition.clone()).or_default();
+        let ids = match &mut state.ids {
+            Some(ids) => ids,
+            empty => {
+                empty.insert(Box::pin(DocumentIds::of(&self.api.ctx, &batch.partition)).await?)
             }
         };
-        let refused = indexed.map_err(|error| error.context(&self.url))?;
-        Ok(WriteOutcome { refused, ..WriteOutcome::default() })
+
+        let mut items = &batch.items[..];
+        let mut deferred = None;
+        loop {
+            let mut cuts = state.cuts.clone();
+            let (mut actions, mut refused) = self.indexer.actions(ids, &mut cuts, items);
+            let unknown = Box::pin(fill(&mut self.api, ids, items, &mut actions)).await?;
+
+            let now = self.indexer.clock.monotonic();
+            let moved = unknown.iter().find(|at| items[**at].header(OLD_KEY.as_bytes()).is_some());
+            if let Some(&position) = moved {
+                let offset = items[position].offset;
+                state.waiting.take_if(|(awaited, _)| *awaited != offset);
+                if now < state.waiting.get_or_insert((offset, now)).1 + KEY_CHANGE_TIMEOUT {
+                    deferred = Some((position, AWAITS_OLD_KEY.to_owned()));
+                    items = &items[..position];
+                    continue;
+                }
+            }
+
+            let stream_count = self.indexer.data_streams.len();
+            let applied = self.indexer.apply(actions).await;
+            if self.indexer.data_streams.len() > stream_count {
+                continue;
+            }
+            refused.extend(applied?);
+            refused.extend(unknown.into_iter().map(|at| (at, UNKNOWN_VALUE.to_owned())));
+            state.cuts = cuts;
+            let note = state.cuts.note();
+            return Ok(WriteOutcome { note, refused, deferred, ..WriteOutcome::default() });
+        }
+    }
+
+    /// Deletes the documents that truncations and repeated snapshots have removed, for a while.
+    async fn sweep(&mut self) -> Result<(), PipeError> {
+        let deadline = self.indexer.clock.monotonic() + SWEEP_TIME_MAX;
+        for (partition, state) in &mut self.partitions {
+            let pending = state.cuts.topics.iter_mut().filter(|(_, cut)| cut.is_pending);
+            for (topic, cut) in pending {
+                let ids = match &mut state.ids {
+                    Some(ids) => ids,
+                    empty => empty.insert(DocumentIds::of(&self.api.ctx, partition).await?),
+                };
+                // After an error, the sweep starts again. So it does for a newer cut.
+                let mut sweep = match state.sweeps.remove(topic).filter(|it| it.cut == *cut) {
+                    Some(sweep) => sweep,
+                    None => {
+                        let names = (topic.clone(), self.indexer.index_of(topic));
+                        Sweep::new(&self.api, partition.clone(), names, cut.clone()).await?
+                    }
+                };
+
+                while cut.is_pending && self.indexer.clock.monotonic() < deadline {
+                    match sweep.next(&mut self.api, ids).await? {
+                        Progress::Waiting => break,
+                        Progress::Done => cut.is_pending = false,
+                        Progress::Deletes(deletes) => {
+                            // A conflict means that a later record has written the document.
+                            let outcome = self.indexer.send_all(&deletes).await?;
+                            if let Some((_, reason)) = outcome.rejected.first() {
+                                return Err(PipeError::data(reason));
+                            }
+                        }
+                    }
+                }
+                state.sweeps.extend(cut.is_pending.then(|| (topic.clone(), sweep)));
+            }
+        }
+        Ok(())
     }
 }
 
@@ -323,22 +488,37 @@ impl Sink for OpenSearchSink {
     fn begin<'a>(
         &'a mut self,
         partition: &'a TopicPartition,
-        _note: &'a str,
+        note: &'a str,
     ) -> BoxFuture<'a, Result<(), PipeError>> {
         // The topic may have been recreated.
-        self.ids.remove(partition);
+        let state = PartitionState { cuts: Cuts::of_note(note), ..PartitionState::default() };
+        self.partitions.insert(partition.clone(), state);
         Box::pin(std::future::ready(Ok(())))
+    }
+
+    fn leave(&mut self, partitions: &[TopicPartition]) {
+        self.partitions.retain(|partition, _| !partitions.contains(partition));
+    }
+
+    fn follows_snapshots(&self) -> bool {
+        self.api.ctx.pipe.keeps_rows()
     }
 
     fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<WriteOutcome, PipeError>> {
         Box::pin(async move {
-            let ids = match self.ids.entry(batch.partition.clone()) {
-                Entry::Occupied(entry) => entry.into_mut(),
-                Entry::Vacant(entry) => {
-                    entry.insert(Box::pin(DocumentIds::of(&self.ctx, &batch.partition)).await?)
-                }
-            };
-            self.indexer.write(ids, &batch.items).await
+            self.write_batch(batch).await.map_err(|error| error.context(&self.indexer.url))
+        })
+    }
+
+    fn review(&mut self) -> BoxFuture<'_, Result<Review, PipeError>> {
+        Box::pin(async move {
+            let swept = self.sweep().await.map_err(|error| {
+                error.context(format!(
+                    "{}: cannot delete the documents of removed rows",
+                    self.indexer.url
+                ))
+            });
+            swept.map(|()| Review::default())
         })
     }
 }

@@ -13,7 +13,6 @@ use crate::connector_traits::SourceContext;
 use crate::pipe_error::PipeError;
 use crate::postgres::captured_tables::CapturedTable;
 use crate::source_offsets::Position;
-use crate::source_writer::EventCounts;
 use crate::topic_defects::TopicDefects;
 
 /// Smaller records are not checked in advance. It is also the allowance for a record's headers.
@@ -75,9 +74,7 @@ fn may_be_too_large(ctx: &SourceContext, item: &Item) -> bool {
 
 /// Whether `item` would go to the dead-letter topic. A transform may shorten it or drop it.
 async fn is_rejected(ctx: &SourceContext, item: &Item) -> Result<bool, PipeError> {
-    let classes = ctx.writer.classes();
-    let prepared = ctx.writer.prepare(&classes, item.clone(), &mut EventCounts::new()).await?;
-    Ok(prepared.is_some_and(|it| it.class.is_empty()))
+    Ok(ctx.writer.would_reject(item.clone()).await?)
 }
 
 /// The index of the first change that has the table and the transaction of `items[index]`.

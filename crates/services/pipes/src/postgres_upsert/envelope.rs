@@ -58,7 +58,7 @@ pub(super) fn nanosecond_count(item: &Item, name: &str, node: Node<'_>) -> Optio
 
 /// The columns whose values only look like placeholders. This parses the record again.
 pub(super) fn literals(item: &Item) -> LiteralColumns {
-    event(item).map(|it| LiteralColumns::of_source(&it.source)).unwrap_or_default()
+    event(item).map(|it| LiteralColumns::of_record(&it.source, &item.headers)).unwrap_or_default()
 }
 
 /// The row before an update or a delete, if the change event has it.
@@ -82,9 +82,12 @@ pub(super) fn operation(item: &Item) -> Result<Operation, EnvelopeError> {
     };
     match (kind, row, before) {
         (ChangeKind::Truncate, ..) => Ok(Operation::Truncate),
+        (ChangeKind::Delete, _, Value::Object(before))
+        | (_, Value::Null, Value::Object(before)) => Ok(Operation::Delete(before, types("before"))),
+        (ChangeKind::Delete, ..) | (_, Value::Null, _) => {
+            Ok(Operation::Delete(Fields::new(), TypeTree::Unknown))
+        }
         (_, Value::Object(row), _) => Ok(Operation::Upsert(row, types("after"))),
-        (_, Value::Null, Value::Object(before)) => Ok(Operation::Delete(before, types("before"))),
-        (_, Value::Null, _) => Ok(Operation::Delete(Fields::new(), TypeTree::Unknown)),
         _ => Err(EnvelopeError::NotAnObject),
     }
 }

@@ -89,7 +89,7 @@ impl Transform {
                 }
                 true
             }
-            _ => self.apply_action(item, latest)?,
+            _ => self.apply_by_kind(item, latest)?,
         };
 
         if self.changes_key() {

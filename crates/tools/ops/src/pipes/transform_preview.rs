@@ -1,8 +1,12 @@
 //! Traces sample input through a pipe's transforms, without writing anything.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 
-use keld_pipes::{Classes, Item, LookupTables, Pipe, PipeDirection};
+use keld_pipes::{
+    Carried, Classes, Item, LookupTables, MatchCounts, Payload, Pipe, PipeDirection, RecordKind,
+    StepRunner, Steps, Transform,
+};
 use serde::{Serialize, Serializer};
 use serde_json::Value;
 
@@ -72,15 +76,16 @@ pub(super) fn trace_within(
     bytes_max: usize,
 ) -> Trace {
     let mut steps = vec![TraceStep { step: String::new(), text: item.text().into_owned() }];
-    let mut destination = BTreeMap::new();
-    let carried = latest.run_steps(&mut item, &pipe.steps, |_, step, item| {
+    let mut shown = item.clone();
+    pipe.classify(&mut shown, false);
+    let traced = latest.run_steps(&mut shown, &pipe.steps, |_, step, item| {
         if steps.last().is_some_and(|input| input.text.len() > bytes_max) {
             return Err(TraceOutcome::TooLarge);
         }
         let result = step.apply(item, latest);
         let text = match &result {
-            Ok(true) => match (step.subject().and(latest.schema.as_ref()), item.bytes()) {
-                (Some(schema), Some(bytes)) => {
+            Ok(true) => match (step.subject().and(latest.schema.as_ref()), &item.value) {
+                (Some(schema), Payload::Bytes(bytes)) => {
                     format!("{} bytes by schema {}", bytes.len(), schema.id)
                 }
                 _ => item.text().into_owned(),
@@ -91,21 +96,75 @@ pub(super) fn trace_within(
         steps.push(TraceStep { step: step.text.clone(), text });
         result.map_err(|_| TraceOutcome::DeadLetter)
     });
-    match carried {
-        Ok(true) => {}
-        Ok(false) => return Trace { steps, destination, outcome: TraceOutcome::Dropped },
-        Err(outcome) => return Trace { steps, destination, outcome },
+    let mut trace = Trace { steps, destination: BTreeMap::new(), outcome: TraceOutcome::Written };
+    if let Err(outcome) = traced {
+        return Trace { outcome, ..trace };
     }
 
-    if let Err(conflict) = pipe.check_key(&item, false) {
-        steps.push(TraceStep { step: String::new(), text: format!("stops the pipe: {conflict}") });
-        return Trace { steps, destination, outcome: TraceOutcome::Stops };
+    // The steps show what happens to the value. Only the runner knows where removals go.
+    let steps =
+        Steps { pipe, tables: latest, matches: &MatchCounts::default(), is_compacted: false };
+    // The trace also shows the steps for a record that its source could not parse.
+    item.parse_error = None;
+    // A sample has only values, but most tables have a key.
+    let is_of_row = shown.kind.is_change_event() && shown.kind != RecordKind::Truncation;
+    if is_of_row && item.key.is_none() && !pipe.steps.iter().any(Transform::changes_key) {
+        item.key = Some("KEY".into());
+    }
+    let Carried { outcome, removals } = match StepRunner::default().carry(steps, &mut item) {
+        Ok(carried) => carried,
+        Err(unknown) if matches!(pipe.way, PipeDirection::Out { .. }) => {
+            return trace
+                .stop(format!("unless the record's key or an earlier record shows it, {unknown}"));
+        }
+        Err(unknown) => return trace.stop(unknown),
+    };
+    let written = (outcome == Ok(true)).then_some(&item);
+    if let Some(conflict) =
+        removals.iter().chain(written).find_map(|it| pipe.check_key(it, false).err())
+    {
+        return trace.stop(conflict);
     }
 
+    match outcome {
+        Ok(true) if shown.kind.is_removal() && item.value != shown.value => {
+            trace.note(item.text().into_owned());
+        }
+        Ok(false) if traced == Ok(true) => trace.note("dropped".to_owned()),
+        Err(ref failure) => trace.note(format!("goes to {}: {}", pipe.errors, failure.error)),
+        Ok(_) => {}
+    }
+    for removal in &removals {
+        let place = destination(pipe, classes, removal);
+        let place: Vec<_> = place.iter().map(|(name, value)| format!("{name} {value}")).collect();
+        trace.note(format!("removal for {}: {}", place.join(", "), removal.text()));
+    }
+    match outcome {
+        Ok(true) => Trace { destination: destination(pipe, classes, &item), ..trace },
+        Ok(false) => Trace { outcome: TraceOutcome::Dropped, ..trace },
+        Err(_) => Trace { outcome: TraceOutcome::DeadLetter, ..trace },
+    }
+}
+
+impl Trace {
+    /// Adds a line that is not the output of one transform.
+    fn note(&mut self, text: String) {
+        self.steps.push(TraceStep { step: String::new(), text });
+    }
+
+    fn stop(mut self, reason: impl Display) -> Self {
+        self.note(format!("stops the pipe: {reason}"));
+        Self { outcome: TraceOutcome::Stops, ..self }
+    }
+}
+
+/// The entries of [`Trace::destination`] for a transformed item.
+fn destination(pipe: &Pipe, classes: &Classes, item: &Item) -> BTreeMap<&'static str, String> {
+    let mut destination = BTreeMap::new();
     match &pipe.way {
         PipeDirection::In { .. } => {
-            let class = pipe.class_of(classes, &item);
-            destination.insert("topic", pipe.topic_of(class, &item).0);
+            let class = pipe.class_of(classes, item);
+            destination.insert("topic", pipe.topic_of(class, item).0);
             destination.insert("class", class.name.clone());
         }
         PipeDirection::Out { from, .. } if pipe.target_topic().is_some() => {
@@ -119,5 +178,5 @@ pub(super) fn trace_within(
     if let Some(key) = &item.key {
         destination.insert("key", String::from_utf8_lossy(key).into_owned());
     }
-    Trace { steps, destination, outcome: TraceOutcome::Written }
+    destination
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use keld_pipes::change_event::{SnapshotMark, snapshot_end};
+use keld_pipes::change_event::SnapshotMark;
 use keld_pipes::{Counts, Item, Payload};
 use keld_types::TopicName;
 
@@ -13,6 +13,7 @@ use crate::ordered_sink::{OrderedBatch, WriteError, rejection};
 use crate::pipe_context::PipeContext;
 use crate::pipe_error::PipeError;
 use crate::schema_decoding::{Decoding, RecordDecoder};
+use crate::step_runner::{ConsumedSteps, Outcome};
 use crate::time_slice::TimeSlice;
 
 /// A batch ends when it has this many records, or this many bytes.
@@ -21,7 +22,7 @@ const BATCH_BYTES_MAX: usize = 4 << 20;
 
 /// The input of an ordered sink.
 pub(crate) struct OrderedBatches<'a> {
-    lookups: &'a Lookups,
+    steps: ConsumedSteps<'a>,
     decoder: RecordDecoder,
     pub(crate) records: OrderedRecords,
     /// For each topic with a rejected record, the ID of the snapshot up to which it is skipped.
@@ -37,7 +38,7 @@ impl<'a> OrderedBatches<'a> {
         let mut decoder = RecordDecoder::new(client, &job.pipe, decoding);
         decoder.types.sources = Arc::clone(&job.tables);
         Self {
-            lookups,
+            steps: ConsumedSteps::new(job, lookups),
             decoder,
             records: OrderedRecords::new(client, Vec::new()),
             skips_to: BTreeMap::new(),
@@ -78,7 +79,7 @@ impl<'a> OrderedBatches<'a> {
     async fn add(
         &mut self,
         job: &PipeContext,
-        mut item: Item,
+        item: Item,
         batch: &mut OrderedBatch,
     ) -> Result<(), WriteError> {
         let topic = TopicName::new(item.topic.as_str());
@@ -89,21 +90,25 @@ impl<'a> OrderedBatches<'a> {
             return Ok(());
         }
 
-        let decoded = self.decoder.decode(&mut item).await?;
-        let rejected =
-            |item: &Item, reason: &str| WriteError::of(&topic, rejection(&topic, item, reason));
-        let schema = decoded.map_err(|error| rejected(&item, &error.to_string()))?;
-        let carried = self.lookups.carry(&mut item);
-        let is_kept = carried.map_err(|(_, reason)| rejected(&item, &reason))?;
-        let conflict = job.pipe.check_key(&item, false).err().filter(|_| is_kept);
-        conflict.map_or(Ok(()), |it| Err(WriteError::of(&topic, PipeError::config(it))))?;
-        self.decoder.after_steps(&mut item, schema.as_deref(), &job.pipe.steps);
+        let is_row = !SnapshotMark::of(&item.headers).is_empty;
+        let outputs = batch.records.entry(topic.clone()).or_default();
+        let outcome = self.steps.for_sink(job, &mut self.decoder, item, true, outputs).await;
+        if outputs.is_empty() {
+            batch.records.remove(&topic);
+        }
 
         let counts = self.counts.entry(topic.to_string()).or_default();
-        counts.written += u64::from(is_kept && !SnapshotMark::of(&item.headers).is_empty);
-        counts.filtered += u64::from(!is_kept);
-        if let Some(item) = if is_kept { Some(item) } else { snapshot_end(&item) } {
-            batch.records.entry(topic).or_default().push(item);
+        match outcome {
+            Ok(Outcome::Kept) => counts.written += u64::from(is_row),
+            Ok(Outcome::Filtered) => counts.filtered += 1,
+            Ok(Outcome::Failed(letter)) => {
+                return Err(WriteError::of(
+                    &topic,
+                    rejection(&topic, &letter.item, &letter.reason),
+                ));
+            }
+            Err(error @ PipeError::Config(_)) => return Err(WriteError::of(&topic, error)),
+            Err(error) => return Err(error.into()),
         }
         Ok(())
     }

@@ -5,16 +5,17 @@ use std::sync::OnceLock;
 
 use bytes::Bytes;
 use jiff::Timestamp;
-use keld_pipes::{Item, Options};
+use keld_pipes::{Item, Options, RecordKind, lossless_text};
 use keld_schemas::TypeTree;
 use keld_schemas::change_event::leading_wrapper_parts;
 use keld_tables::{Record, standalone_file};
 use serde::de::IgnoredAny;
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
 use super::commit_log::OutputFile;
 use crate::pipe_error::PipeError;
 use crate::schema_decoding::Decoding;
+use crate::sinks::deletions::{DELETED, KEY, deleted_key, deletion};
 use crate::sinks::iceberg::declared_columns;
 use crate::sinks::inferred_unit_warning;
 
@@ -71,7 +72,41 @@ fn csv_row(item: &Item, fields: &[String]) -> Result<String, UnfitRecord> {
     })))
 }
 
+/// The cells [`DELETED`] and [`KEY`] of a removal that the columns `fields` would not show.
+fn csv_removal(item: &Item, fields: &[String]) -> Option<String> {
+    let scope = match RecordKind::of(item, false) {
+        RecordKind::Tombstone if item.key.is_some() => "true",
+        _ if fields.iter().any(|name| name == "op") => return None,
+        RecordKind::Delete if item.key.is_some() => "true",
+        RecordKind::Truncation => "all",
+        _ => return None,
+    };
+    let key = item.key.as_deref().map(|key| lossless_text(key).into_owned());
+    Some(csv_line([Some(scope.to_owned()), key].into_iter()))
+}
+
+/// A CSV file. It has the columns of [`csv_removal`] only if a record has those cells as its key.
+fn csv_file(fields: &[String], records: &[Record]) -> Vec<u8> {
+    let names = fields.iter().cloned();
+    if records.iter().all(|record| record.key.is_none()) {
+        return join_lines(csv_line(names.map(Some)), records);
+    }
+
+    let mut content =
+        csv_line(names.chain([DELETED, KEY].map(str::to_owned)).map(Some)).into_bytes();
+    for record in records {
+        let line = record.value.as_deref().unwrap_or_default();
+        content.extend_from_slice(line.strip_suffix(b"\n").unwrap_or(line));
+        content.push(b',');
+        content.extend_from_slice(record.key.as_deref().unwrap_or(b",\n"));
+    }
+    content
+}
+
 fn json_line(item: &Item) -> String {
+    if let Some(deletion) = deletion(item) {
+        return format!("{deletion}\n");
+    }
     let text = item.text();
     match serde_json::from_str::<IgnoredAny>(&text) {
         // In valid JSON, a line break is only white space.
@@ -125,12 +160,20 @@ impl FileLayout {
         let record = Record { offset: item.offset, time_ms, ..Record::default() };
         let line = match &self.format {
             Format::JsonLines => json_line(item),
-            Format::Csv { fields } => csv_row(item, fields)?,
+            Format::Csv { fields } => match csv_removal(item, fields) {
+                None => csv_row(item, fields)?,
+                Some(cells) => {
+                    let value = Some(csv_line(fields.iter().map(|_| None)).into());
+                    return Ok(Record { key: Some(cells.into()), value, ..record });
+                }
+            },
             Format::Parquet { .. } => {
                 let key = item.key.clone();
+                let mark =
+                    || deleted_key(item).map(|_| json!({ DELETED: true }).to_string().into());
                 return Ok(Record {
                     key,
-                    value: item.bytes(),
+                    value: item.bytes().or_else(mark),
                     headers: item.headers.clone(),
                     ..record
                 });
@@ -158,9 +201,7 @@ impl FileLayout {
             let Some(&Record { partition, offset, .. }) = records.first() else { continue };
             let (extension, content) = match &self.format {
                 Format::JsonLines => ("jsonl", join_lines(String::new(), &records)),
-                Format::Csv { fields } => {
-                    ("csv", join_lines(csv_line(fields.iter().cloned().map(Some)), &records))
-                }
+                Format::Csv { fields } => ("csv", csv_file(fields, &records)),
                 Format::Parquet { declared, uses_logical_types } => {
                     let (content, without_unit) =
                         standalone_file(declared.clone(), *uses_logical_types, records)?;

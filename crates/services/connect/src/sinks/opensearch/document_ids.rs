@@ -1,16 +1,16 @@
 //! Chooses the ID of a record's document, so that a record replaces only the document of its own
 //! row, and a redelivered record only itself.
 
-use keld_client::{Admin, ClientError, ConfigResource, ConfigResourceType};
-use keld_pipes::change_event::{ChangeEvent, ChangeKind};
-use keld_pipes::{FIRST_TOPIC_ID, Item, Options, Payload, Transform, lossless_text};
+use std::collections::BTreeMap;
+
+use keld_pipes::{FIRST_TOPIC_ID, Item, Options, RecordKind, Transform, lossless_text};
 use keld_types::TopicPartition;
-use serde_json::Value;
 
 use crate::config_store::PipeStore;
 use crate::connector_traits::SinkContext;
 use crate::pipe_error::PipeError;
 use crate::sink_positions::PartitionIdentity;
+use crate::step_runner::is_compacted;
 
 /// The setting `sink.id`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -34,13 +34,16 @@ pub(super) struct DocumentIds {
     has_new_keys: bool,
     /// Whether `sink.index` gives each topic an index of its own.
     has_own_index: bool,
+    /// The other topics that the pipe reads.
+    other_inputs: Vec<String>,
 }
 
 /// The document that a record writes or deletes.
 #[derive(PartialEq, Eq, Debug)]
 pub(super) struct Target {
     pub(super) id: String,
-    pub(super) is_deleted: bool,
+    /// Whether it stands for the record's key, and not only for the record.
+    pub(super) is_row: bool,
 }
 
 impl IdMode {
@@ -72,43 +75,121 @@ impl DocumentIds {
             kept.map_err(PipeError::unavailable)?;
         }
 
+        let has_own_index = ctx.options.text("index").contains("{topic}");
+        if mode == IdMode::Key && has_own_index {
+            check_case(ctx)?;
+        }
+        let advise = |error: PipeError| match error {
+            PipeError::Denied(_) => {
+                error.with_advice("grant DESCRIBE_CONFIGS, or set sink.id to key or offset")
+            }
+            error => error,
+        };
+
         Ok(Self {
             mode,
             unnamed_topic_id: first_id.unwrap_or(&topic_id).to_owned(),
             identity: PartitionIdentity::new(partition, log_id, &ctx.origins),
-            is_compacted: mode == IdMode::Auto && is_compacted(ctx, &topic).await?,
+            is_compacted: mode == IdMode::Auto
+                && is_compacted(client, &topic).await.map_err(advise)?,
             has_new_keys: ctx.pipe.steps.iter().any(Transform::changes_key),
-            has_own_index: ctx.options.text("index").contains("{topic}"),
+            has_own_index,
+            other_inputs: ctx
+                .pipe
+                .consumed_topics()
+                .filter(|it| *it != topic)
+                .map(str::to_owned)
+                .collect(),
             topic,
         })
     }
 
-    /// The document of `item`, whose value is `value`. A data stream cannot replace documents.
+    /// Whether a truncation or a repeated snapshot removes documents.
+    pub(super) fn keeps_rows(&self) -> bool {
+        self.mode == IdMode::Key || self.mode == IdMode::Auto && !self.has_new_keys
+    }
+
+    /// The kind of `item` before the pipe's steps, which may have removed its envelope.
+    pub(super) fn kind(&self, item: &Item) -> RecordKind {
+        match item.kind {
+            RecordKind::Event => RecordKind::of(item, self.is_compacted),
+            kind => kind,
+        }
+    }
+
+    /// Whether the documents in the index of `topic` have the input topic in their IDs. An index has
+    /// no capitals, so `Orders` shares one with `orders`.
+    fn has_prefix(&self, topic: &str) -> bool {
+        let is_alone =
+            self.has_own_index && topic == self.topic && !topic.contains(char::is_uppercase);
+        self.mode == IdMode::Auto && !is_alone
+    }
+
+    /// The ID of the row of `key` in the index of `topic`.
+    pub(super) fn of_key(&self, topic: &str, key: &[u8]) -> String {
+        let key = lossless_text(key);
+        if self.has_prefix(topic) { format!("{}-{key}", self.topic) } else { key.into_owned() }
+    }
+
+    /// The key in the document ID `id`, unless that shows another input topic.
+    pub(super) fn key_in<'a>(&self, topic: &str, id: &'a str) -> Option<&'a str> {
+        let key_of = |input: &str| id.strip_prefix(input)?.strip_prefix('-');
+        let mut others = self.other_inputs.iter().filter(|_| self.mode == IdMode::Auto);
+        if self.has_prefix(topic) {
+            let is_other = others.any(|it| it.len() > self.topic.len() && key_of(it).is_some());
+            return key_of(&self.topic).filter(|_| !is_other);
+        }
+
+        let start = id.get(..topic.len()).filter(|start| key_of(start).is_some());
+        let is_namesake = start.is_some_and(|it| it != topic && it.eq_ignore_ascii_case(topic));
+        let is_other =
+            self.mode == IdMode::Auto && is_namesake || others.any(|it| key_of(it).is_some());
+        (!is_other).then_some(id)
+    }
+
+    /// Whether a document that names the source table `named` is a row of the input topic, whose
+    /// records name the table `own`.
+    pub(super) fn is_own_table(
+        &self,
+        topic: &str,
+        own: Option<&str>,
+        named: Option<String>,
+    ) -> Result<bool, PipeError> {
+        let may_be_shared =
+            self.mode == IdMode::Key && !(self.has_own_index && topic == self.topic);
+        match (own, named) {
+            (Some(own), Some(named)) => Ok(own == named),
+            (Some(_), None) => Ok(!may_be_shared),
+            (None, _) if may_be_shared && !self.other_inputs.is_empty() => {
+                Err(PipeError::config(format!(
+                    "the rows of {} must be removed, but with sink.id=key the documents do not \
+                     show their topic: give each topic its own index, or set sink.id=auto",
+                    self.topic
+                )))
+            }
+            (None, _) => Ok(true),
+        }
+    }
+
+    /// The document of `item`, which is of this `kind`. A data stream cannot replace documents.
     pub(super) fn target(
         &self,
         item: &Item,
-        value: &Value,
+        kind: RecordKind,
         is_data_stream: bool,
     ) -> Result<Target, PipeError> {
-        let key = item.key.as_deref().map(lossless_text);
-        let is_tombstone = item.value == Payload::Nothing;
-        if self.mode == IdMode::Key {
-            let missing = || PipeError::data("the record has no key, which sink.id=key requires");
-            return Ok(Target {
-                id: key.ok_or_else(missing)?.into_owned(),
-                is_deleted: is_tombstone,
-            });
-        }
-
-        let may_be_row = self.mode == IdMode::Auto && !is_data_stream && !self.has_new_keys;
-        if let Some(key) = key.filter(|_| may_be_row) {
-            let change = ChangeEvent::new(value.clone()).kind;
-            if self.is_compacted || is_tombstone || change != ChangeKind::Plain {
-                // Two topics in one index can have equal keys.
-                let is_alone = self.has_own_index && item.topic == self.topic;
-                let id = if is_alone { key.into_owned() } else { format!("{}-{key}", self.topic) };
-                return Ok(Target { id, is_deleted: is_tombstone || change == ChangeKind::Delete });
+        let is_row = self.mode == IdMode::Key
+            || self.keeps_rows()
+                && !is_data_stream
+                && (self.is_compacted || kind != RecordKind::Event);
+        match &item.key {
+            Some(key) if is_row => {
+                return Ok(Target { id: self.of_key(&item.topic, key), is_row });
             }
+            None if self.mode == IdMode::Key => {
+                return Err(PipeError::data("the record has no key, which sink.id=key requires"));
+            }
+            _ => {}
         }
 
         let mut id = format!("{}-{}-{}", item.topic, item.partition, item.offset);
@@ -116,32 +197,30 @@ impl DocumentIds {
         if self.mode == IdMode::Auto || topic_id != self.unnamed_topic_id {
             id = format!("{id}-{topic_id}");
         }
-        Ok(Target { id, is_deleted: false })
+        Ok(Target { id, is_row: false })
     }
 }
 
-async fn is_compacted(ctx: &SinkContext, topic: &str) -> Result<bool, PipeError> {
-    let admin = Admin::new(ctx.worker.client.clone());
-    let resource = ConfigResource::new(ConfigResourceType::Topic, topic);
-    let described = admin.describe_configs(&[resource], false, false).await?;
-
-    let mut is_compacted = false;
-    for entries in described.into_values() {
-        let entries = entries.map_err(|error| {
-            let what = format!("describing the configs of topic {topic}");
-            PipeError::from(ClientError::Api { what, error })
-                .with_advice("grant DESCRIBE_CONFIGS, or set sink.id to key or offset")
-        })?;
-        let policy = entries.into_iter().find(|entry| entry.name == "cleanup.policy");
-        is_compacted = policy.and_then(|it| it.value).is_some_and(|it| it.contains("compact"));
+/// Fails if two topics would overwrite each other's documents, because an index has no capitals.
+fn check_case(ctx: &SinkContext) -> Result<(), PipeError> {
+    let routes = ctx.pipe.steps.iter().filter_map(Transform::topic);
+    let mut indexes = BTreeMap::new();
+    for topic in ctx.pipe.consumed_topics().chain(routes) {
+        if let Some(other) = indexes.insert(topic.to_lowercase(), topic).filter(|it| *it != topic) {
+            return Err(PipeError::config(format!(
+                "topics {other} and {topic} would share one index, and so their keys: set \
+                 sink.id=auto, or give one of them another pipe and sink.index"
+            )));
+        }
     }
-    Ok(is_compacted)
+    Ok(())
 }
 
 #[cfg(test)]
 mod tests {
+    use keld_pipes::Payload;
     use keld_types::{PartitionIndex, TopicName};
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     use super::*;
     use crate::sink_positions::TopicOrigins;
@@ -170,8 +249,20 @@ mod tests {
             value: if value.is_null() { Payload::Nothing } else { Payload::Json(value.clone()) },
             ..Item::default()
         };
-        let Target { id, is_deleted } = ids.target(&item, value, is_data_stream).expect("an ID");
-        (id, is_deleted)
+        let kind = ids.kind(&item);
+        let Target { id, is_row } = ids.target(&item, kind, is_data_stream).expect("an ID");
+        (id, is_row && kind.is_removal())
+    }
+
+    #[test]
+    fn topics_that_differ_in_case_have_their_own_documents() {
+        let of =
+            |topic: &str| DocumentIds { topic: topic.to_owned(), ..ids(IdMode::Auto, "first") };
+        let topics = ["orders", "Orders"];
+        let documents = topics.map(|topic| of(topic).of_key(topic, b"1"));
+        assert_eq!(documents, ["1", "Orders-1"]);
+        let keys = topics.map(|topic| documents.each_ref().map(|id| of(topic).key_in(topic, id)));
+        assert_eq!(keys, [[Some("1"), None], [None, Some("1")]]);
     }
 
     #[test]

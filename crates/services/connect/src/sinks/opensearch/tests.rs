@@ -15,8 +15,9 @@ fn result(action: &str, status: u16, kind: &str, reason: &str) -> Value {
 
 #[test]
 fn only_document_errors_reject_a_document_and_others_fail_the_request() {
-    let rejected =
-        |item: Value| rejected_documents(json!({ "items": [item] }).to_string().as_bytes(), 1);
+    let rejected = |item: Value| {
+        bulk_outcome(json!({ "items": [item] }).to_string().as_bytes(), 1).map(|it| it.rejected)
+    };
     for (action, status) in [("index", 201), ("delete", 404), ("create", 409)] {
         assert_eq!(rejected(result(action, status, "", "")), Ok(Vec::new()), "{action}");
     }
@@ -32,9 +33,7 @@ fn only_document_errors_reject_a_document_and_others_fail_the_request() {
         let error = rejected(result("index", status, kind, "r")).expect_err(kind);
         assert_eq!(error.to_string(), format!("{kind}: r"));
     }
-    assert!(
-        rejected_documents(br#"{"items":[]}"#, 1).is_err() && rejected_documents(b"", 0).is_err()
-    );
+    assert!(bulk_outcome(br#"{"items":[]}"#, 1).is_err() && bulk_outcome(b"", 0).is_err());
 }
 
 /// Mocks an OpenSearch data stream behind a proxy that limits request bodies to 500 bytes. Adds the
@@ -94,6 +93,7 @@ fn requests_are_split_after_413_and_a_data_stream_is_detected() {
         head: String::new(),
         index: "logs-{topic}".to_owned(),
         mode: IdMode::Auto,
+        opened_ms: 0,
         body_bytes_max: BODY_BYTES_MAX,
         data_streams: BTreeSet::new(),
     };
@@ -103,9 +103,19 @@ fn requests_are_split_after_413_and_a_data_stream_is_detected() {
         Item { offset: n, topic: format!("route{}", n % 2), ..Item::new(value, 0) }
     };
     let items: Vec<Item> = (0..20).map(item).collect();
-    let write = async move { indexer.write(&DocumentIds::default(), &items).await };
+    let write = async move {
+        loop {
+            let (actions, _) =
+                indexer.actions(&DocumentIds::default(), &mut Cuts::default(), &items);
+            let stream_count = indexer.data_streams.len();
+            let applied = indexer.apply(actions).await;
+            if indexer.data_streams.len() == stream_count {
+                return applied;
+            }
+        }
+    };
     let outcome = simulation.run(&client, write).expect("done");
-    assert_eq!(outcome.expect("written").refused, [(7, "HTTP 413: ".to_owned())]);
+    assert_eq!(outcome.expect("written"), [(7, "HTTP 413: ".to_owned())]);
     let expected: Vec<Value> = (0..20).filter(|n| *n != 7).map(Value::from).collect();
     assert_eq!(*stored.lock(), expected);
 }

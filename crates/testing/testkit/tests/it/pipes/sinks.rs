@@ -22,7 +22,7 @@ type Asked = (String, Vec<Value>);
 
 /// Reads one HTTP request from `stream`, sends the response that `answer` builds from the body's
 /// JSON values, and returns the request.
-fn serve(stream: TcpStream, answer: impl Fn(&[Value]) -> String) -> Option<Asked> {
+pub(super) fn serve(stream: TcpStream, answer: impl Fn(&[Value]) -> String) -> Option<Asked> {
     let mut reader = BufReader::new(stream);
     let (mut head, mut length) = (String::new(), 0);
     loop {

@@ -8,7 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use keld_pipes::{Item, Payload, Pipe, Transform};
+use keld_pipes::{
+    Carried, Item, MatchCounts, Payload, Pipe, RecordKind, StepRunner, Steps, Transform,
+};
 use keld_record::{Header, Record};
 use keld_types::{Offset, PartitionIndex};
 
@@ -170,7 +172,11 @@ impl Derivation {
         let has_selected_keys = keeps_keys
             && source.relevance == Relevance::Selected
             && matches!(selection, Selection::Keys(_));
-        let lookups = pipe.latest();
+        let tables = &pipe.latest();
+        let matches = &MatchCounts::default();
+        let steps = Steps { pipe, tables, matches, is_compacted: source.is_compacted };
+        let mut runner = StepRunner::default();
+        let mut last_partition = None;
 
         let mut outputs = Outputs { is_verbatim: keeps_keys && keeps_values, ..Outputs::default() };
         for ((partition, _), record) in &source.originals.records {
@@ -179,8 +185,11 @@ impl Derivation {
                 outputs.compacted_keys.extend(key.clone());
             }
             if outputs.is_verbatim {
-                outputs.expect(Fingerprint::Whole(timestamp, key, value));
-                continue;
+                outputs.expect(Fingerprint::Whole(timestamp, key.clone(), value.clone()));
+            }
+            // The selected records have all versions of their keys that matter here.
+            if !keeps_keys && last_partition.replace(partition) != Some(partition) {
+                runner.remember_keys(&source.topic, partition.get(), true);
             }
 
             // Without schemas and lookup tables, the result can differ from the pipe's. It then
@@ -199,13 +208,25 @@ impl Derivation {
                     .collect(),
                 ..Item::default()
             };
-            let is_written = pipe.carry(&mut item, &lookups).ok();
-            if is_written == Some(true) {
+            let Ok(Carried { outcome, removals }) = runner.carry(steps, &mut item) else {
+                continue;
+            };
+
+            // A delete that the steps derive has the key, and may have the old row.
+            for removal in removals.iter().filter(|it| it.kind != RecordKind::SnapshotEnd) {
+                outputs.expect(Fingerprint::Whole(timestamp, removal.key.clone(), removal.bytes()));
+            }
+            if outputs.is_verbatim {
+                continue;
+            }
+            if outcome == Ok(true) {
                 let value = if keeps_values { value } else { item.bytes() };
                 outputs.expect(Fingerprint::Whole(timestamp, item.key, value));
             }
-            if let Some(key) = key.filter(|_| has_selected_keys && is_written != Some(false)) {
-                outputs.expect(Fingerprint::Keyed(timestamp, key));
+            if let Some(key) = key.filter(|_| has_selected_keys) {
+                for _ in 0..removals.len() + usize::from(outcome != Ok(false)) {
+                    outputs.expect(Fingerprint::Keyed(timestamp, key.clone()));
+                }
             }
         }
         Self {

@@ -1,0 +1,142 @@
+//! Replaces the placeholders of unchanged TOAST values with the values in the stored documents.
+//!
+//! A key change is a delete and an insert, which may be in different partitions. The delete first
+//! copies the document to the new key, and the insert waits for that copy.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use keld_pipes::Item;
+use keld_pipes::change_event::{LiteralColumns, is_unchanged, payload, payload_mut};
+use keld_pipes::postgres::{HAS_UNCHANGED, NEW_KEY};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::actions::{Action, DocumentName, Operation};
+use super::api::SearchApi;
+use super::document_ids::DocumentIds;
+use crate::pipe_error::PipeError;
+
+/// The documents per request. Each has a large value, and the response has a size limit.
+const DOCUMENTS_MAX: usize = 20;
+
+#[derive(Deserialize)]
+struct StoredDocuments {
+    docs: Vec<StoredDocument>,
+}
+
+#[derive(Deserialize)]
+struct StoredDocument {
+    #[serde(rename = "_source")]
+    source: Option<Value>,
+    error: Option<Value>,
+}
+
+/// Whether a document is a change event, whose row is its `after`.
+fn is_event(document: &Value) -> bool {
+    document.get("op").is_some() && document.get("after").is_some()
+}
+
+fn row(document: &Value) -> &Value {
+    let value = payload(document);
+    if is_event(value) { &value["after"] } else { value }
+}
+
+/// The columns of `document`, the value of `item`, that have a placeholder.
+fn unchanged_columns(document: &Value, item: &Item) -> Vec<String> {
+    let columns = row(document).as_object().into_iter().flatten();
+    let literals = || LiteralColumns::of_record(&payload(document)["source"], &item.headers);
+    let unchanged =
+        columns.filter(|(name, it)| is_unchanged(it) && literals().is_unchanged(name, it));
+    unchanged.map(|(name, _)| name.clone()).collect()
+}
+
+/// The document that needs the values of the one which `action` deletes.
+fn successor(action: &Action, item: &Item, ids: &DocumentIds) -> Option<DocumentName> {
+    item.header(HAS_UNCHANGED.as_bytes())?;
+    let id = ids.of_key(&item.topic, item.header(NEW_KEY.as_bytes())?);
+    Some(DocumentName { id, index: action.document.index.clone() })
+}
+
+/// Completes the `actions` for `items`. Removes those whose values no document has, and returns
+/// their positions.
+pub(super) async fn fill(
+    api: &mut SearchApi,
+    ids: &DocumentIds,
+    items: &[Item],
+    actions: &mut Vec<Action>,
+) -> Result<Vec<usize>, PipeError> {
+    let mut needed = BTreeSet::new();
+    for action in actions.iter().filter(|action| action.is_row) {
+        let Some(item) = items.get(action.position) else { continue };
+        let is_needed = match &action.operation {
+            Operation::Index { source, .. } => !unchanged_columns(source, item).is_empty(),
+            _ => successor(action, item, ids).is_some(),
+        };
+        needed.extend(is_needed.then(|| action.document.clone()));
+    }
+    if needed.is_empty() {
+        return Ok(Vec::new());
+    }
+
+    // The earlier actions of the batch have not been sent, so they are applied to `stored`.
+    let mut stored = read(api, &Vec::from_iter(needed.iter().cloned())).await?;
+    let mut unknown = Vec::new();
+    for mut action in std::mem::take(actions) {
+        let Some(item) = items.get(action.position) else { continue };
+        match &mut action.operation {
+            Operation::Index { source, .. } if needed.contains(&action.document) => {
+                let old = stored.get(&action.document).map_or(&Value::Null, row);
+                let columns = unchanged_columns(source, item);
+                if columns.iter().any(|name| old.get(name).is_none()) {
+                    unknown.push(action.position);
+                    continue;
+                }
+                let value = payload_mut(source);
+                let new = if is_event(value) { &mut value["after"] } else { value };
+                for name in columns {
+                    new[&name] = old[&name].clone();
+                }
+                stored.insert(action.document.clone(), source.clone());
+            }
+            Operation::Delete => {
+                let old = stored.remove(&action.document);
+                if let Some((source, document)) = old.zip(successor(&action, item, ids)) {
+                    stored.entry(document.clone()).or_insert_with(|| source.clone());
+                    actions.push(Action {
+                        document,
+                        operation: Operation::Create(source),
+                        ..action
+                    });
+                }
+            }
+            _ => {}
+        }
+        actions.push(action);
+    }
+    Ok(unknown)
+}
+
+/// The sources of those `documents` that exist.
+async fn read(
+    api: &mut SearchApi,
+    documents: &[DocumentName],
+) -> Result<BTreeMap<DocumentName, Value>, PipeError> {
+    let mut stored = BTreeMap::new();
+    for part in documents.chunks(DOCUMENTS_MAX) {
+        let names = part.iter().map(|it| json!({ "_index": it.index, "_id": it.id }));
+        let request = json!({ "docs": names.collect::<Value>() });
+        let response: Option<StoredDocuments> = api.call("POST", "_mget", &request).await?;
+        let found = response.filter(|it| it.docs.len() == part.len()).ok_or_else(|| {
+            PipeError::config("the server does not answer _mget, which unchanged values need")
+        })?;
+
+        for (name, StoredDocument { source, error }) in part.iter().zip(found.docs) {
+            if let Some(error) = error.filter(|it| it["type"] != "index_not_found_exception") {
+                let reason = format!("cannot read a document of {}: {}", name.index, error["type"]);
+                return Err(PipeError::unavailable(reason));
+            }
+            stored.extend(source.map(|source| (name.clone(), source)));
+        }
+    }
+    Ok(stored)
+}
