@@ -286,18 +286,16 @@ fn a_pipe_gets_its_rejected_record_again_as_it_was_before_the_transforms() {
 
     let preview =
         || text(&record_search::run(&dev, &["topic", "redrive", "totals-errors"], b"").stdout);
-    wait_for(&"would republish 1 record to orders\n".to_owned(), preview);
-    ok(&dev, "topic redrive totals-errors --execute", "");
-    assert_eq!(values(&dev, "orders"), [record, record]);
+    wait_for(&"pipe totals would get 1 record again\n".to_owned(), preview);
+    let redrive = "topic redrive totals-errors --execute";
+    assert!(record_search::refused(&dev, redrive).contains("pipe totals rejected 1 record again"));
+    assert_eq!(values(&dev, "totals-errors"), [r#"{"count":0,"price":400}"#; 2]);
 
-    // The pipe rejects it again. A recreated topic has an unrelated record at that offset.
-    wait_for(&2, || values(&dev, "totals-errors").len());
     ok(&dev, "pipe pause totals", "");
-    ok(&dev, "topic delete orders", "");
-    ok(&dev, "topic create orders -p 1 --if-not-exists", "");
-    let unrelated = r#"{"value":"{\"count\":1,\"price\":1}","timestamp":1000}"#;
-    ok(&dev, "produce orders -J", &[unrelated; 2].join("\n"));
-    let output = record_search::run(&dev, &["topic", "redrive", "totals-errors", "--execute"], b"");
-    assert!(text(&output.stderr).contains("1 record that the source topics no longer have"));
-    assert_eq!(values(&dev, "orders").len(), 2);
+    assert!(record_search::refused(&dev, redrive).contains("keld pipe resume totals"));
+    ok(&dev, "pipe delete totals", "");
+    assert!(record_search::refused(&dev, redrive).contains("pipe totals, which does not exist"));
+    assert_eq!(values(&dev, "orders"), [record]);
+    assert_eq!(ok(&dev, &format!("{redrive} --force"), ""), "republished 1 record to orders\n");
+    assert_eq!(values(&dev, "orders"), [record, record]);
 }

@@ -155,6 +155,15 @@ pub(crate) trait Sink: Send {
         Box::pin(std::future::ready(Ok(false)))
     }
 
+    /// The columns by which the table of `topic` identifies its rows, if those are not the record's
+    /// key. They are none if it only appends.
+    fn key_columns<'a>(
+        &'a mut self,
+        _topic: &'a TopicName,
+    ) -> BoxFuture<'a, Result<Option<Vec<String>>, PipeError>> {
+        Box::pin(std::future::ready(Ok(None)))
+    }
+
     /// Compares the destination with what the sink has written. Called about once per second.
     fn review(&mut self) -> BoxFuture<'_, Result<Review, PipeError>> {
         Box::pin(std::future::ready(Ok(Review::default())))

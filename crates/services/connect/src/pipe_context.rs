@@ -8,8 +8,11 @@ use keld_client::{
     Assignor, Client, ClientError, Consumer, ConsumerConfig, ConsumerRecord, OffsetAndMetadata,
     OffsetReset,
 };
-use keld_pipes::{Classes, Item, Payload, Pipe, PipeDirection};
-use keld_types::{GroupId, IsolationLevel, TopicName, TopicPartition};
+use keld_pipes::{Classes, Item, Payload, Pipe, PipeDirection, RedriveRequest};
+use keld_record::{Header, TimestampType};
+use keld_types::{
+    GroupId, IsolationLevel, LeaderEpoch, Offset, PartitionIndex, TopicName, TopicPartition,
+};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -42,6 +45,8 @@ pub(crate) struct PipeContext {
     pub(crate) is_standalone: bool,
     /// The pipe with the topics that its patterns match now, if it has patterns.
     pub(crate) matched: Option<watch::Receiver<Arc<Pipe>>>,
+    /// The pending request to process the pipe's dead letters again.
+    pub(crate) redrive: watch::Receiver<Option<RedriveRequest>>,
     pub(crate) end: CancellationToken,
 }
 
@@ -163,5 +168,20 @@ pub(crate) fn consumed_item(record: ConsumerRecord) -> Item {
         value: record.value.map_or(Payload::Nothing, Payload::Bytes),
         headers: record.headers.into_iter().map(|header| (header.key, header.value)).collect(),
         ..Item::default()
+    }
+}
+
+/// The reverse of [`consumed_item`].
+pub(crate) fn consumed_record(item: Item) -> ConsumerRecord {
+    let topic = TopicName::new(item.topic.as_str());
+    ConsumerRecord {
+        partition: TopicPartition::new(topic, PartitionIndex::new(item.partition)),
+        offset: Offset::new(item.offset),
+        leader_epoch: LeaderEpoch::new(-1),
+        timestamp: item.timestamp_ms,
+        timestamp_type: TimestampType::CreateTime,
+        value: item.bytes(),
+        key: item.key,
+        headers: item.headers.into_iter().map(|(key, value)| Header { key, value }).collect(),
     }
 }

@@ -130,9 +130,22 @@ impl OwnerPermissions {
     pub(crate) fn check_all(&self, pipe: &Pipe, classes: &Classes) -> Result<(), PipeError> {
         self.check_owner(&pipe.name)?;
         self.check_inputs(pipe)?;
+        pipe.subject().map_or(Ok(()), |subject| self.check_subject(subject))?;
         let named = pipe.output_topics(classes);
         let written = self.written.lock();
         named.union(&written).try_for_each(|topic| self.check(AclOperation::Write, topic))
+    }
+
+    /// Checks that the owner may read the schemas of `subject`, by its own ACLs or its topic's.
+    fn check_subject(&self, subject: &str) -> Result<(), PipeError> {
+        let topic = ["-key", "-value"].iter().find_map(|suffix| subject.strip_suffix(suffix));
+        let may_describe = |name: &str| self.check(AclOperation::Describe, name);
+        if topic.is_some_and(|topic| may_describe(topic).is_ok())
+            || self.check(AclOperation::Read, "_schemas").is_ok()
+        {
+            return Ok(());
+        }
+        may_describe(&format!("/subjects/{subject}"))
     }
 
     /// Checks `operation` on a file or directory, whose `real` path has no symbolic link.

@@ -24,7 +24,7 @@ use keld_types::{Offset, TopicPartition};
 use crate::connector_traits::{Batch, Review, Sink, WriteOutcome};
 use crate::database_copy::failed_tables::FailedTables;
 use crate::database_copy::schema_follower::SchemaFollower;
-use crate::dead_letters::DeadLetter;
+use crate::dead_letters::{DeadLetter, DeadLetters};
 use crate::input_guard::InputGuard;
 use crate::lookup_table_loader::Lookups;
 use crate::output_topics::Topics;
@@ -55,6 +55,7 @@ struct SinkRunner<'a> {
     sink: Box<dyn Sink>,
     topics: Topics,
     dead_letters: Option<Producer>,
+    letters: DeadLetters,
     decoder: RecordDecoder,
     /// The partitions that are paused because the sink postponed their next record, each with the
     /// time at which its pause ends.
@@ -92,6 +93,7 @@ pub(crate) async fn drain(
         sink,
         topics,
         dead_letters: None,
+        letters: DeadLetters::new(job),
         decoder,
         deferred: BTreeMap::new(),
         positions: SinkPositions::default(),

@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use keld_client::{Admin, Client, ClientError, Delivery, Producer, ProducerConfig, ProducerRecord};
 use keld_pipes::{
-    Admission, Class, Classes, Counts, Item, MemoryBudget, Overload, Pipe, PipeDirection,
-    SamplingDecision, StepRunner,
+    Admission, Class, Classes, Counts, Item, MemoryBudget, OriginalRecord, Overload, Pipe,
+    PipeDirection, SamplingDecision, StepRunner,
 };
 use keld_record::Header;
 use keld_security::acl::AclOperation;
@@ -23,7 +23,7 @@ use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 
 use crate::class_configs::ClassConfigs;
-use crate::dead_letters::DeadLetter;
+use crate::dead_letters::{DeadLetter, DeadLetters};
 use crate::fair_queue::FairQueue;
 use crate::lookup_table_loader::Lookups;
 use crate::output_topics::{
@@ -100,6 +100,9 @@ pub(crate) struct SourceWriter {
     classes: watch::Receiver<Arc<Classes>>,
     lookups: Arc<Lookups>,
     steps: Mutex<StepRunner>,
+    letters: DeadLetters,
+    /// Whether a dead letter needs a copy of its event from before the transforms.
+    copies_input: bool,
     class_state: Mutex<ClassState>,
     budget: Mutex<MemoryBudget>,
     /// Notified when memory is returned to the budget.
@@ -165,6 +168,8 @@ impl SourceWriter {
             producers: BTreeMap::new(),
         };
         Self {
+            letters: DeadLetters::new(job),
+            copies_input: pipe.must_copy_input(),
             client,
             pipe,
             classes,
@@ -259,16 +264,18 @@ impl SourceWriter {
         self.lookups.ready().await;
         if let Some(failure) = keld_pipes::postgres::oversized_row_error(&item) {
             self.pipe.withhold(&mut item);
-            return Box::pin(self.place(classes, item, Err(failure), tally)).await;
+            return Box::pin(self.place(classes, (item, None), Err(failure), tally)).await;
         }
 
+        let is_copied = self.copies_input || item.parse_error.is_some();
+        let input = is_copied.then(|| Box::new(OriginalRecord::of(&item)));
         let carried = self.lookups.carry(&mut self.steps.lock(), &mut item, false);
         let carried = carried.map_err(PipeError::config)?;
         for removal in carried.removals {
-            removals.extend(Box::pin(self.place(classes, removal, Ok(true), tally)).await?);
+            removals.extend(Box::pin(self.place(classes, (removal, None), Ok(true), tally)).await?);
         }
         let outcome = carried.outcome.map_err(|it| (it.stage, it.error.to_string()));
-        self.place(classes, item, outcome, tally).await
+        self.place(classes, (item, input), outcome, tally).await
     }
 
     /// Whether [`Self::prepare`] would return a dead-letter record for `item`. It counts nothing.
@@ -289,7 +296,7 @@ impl SourceWriter {
     async fn place(
         &self,
         classes: &Classes,
-        item: Item,
+        (item, input): (Item, Option<Box<OriginalRecord>>),
         carried: Result<bool, (String, String)>,
         tally: &mut EventCounts,
     ) -> Result<Option<PreparedRecord>, WriteError> {
@@ -333,20 +340,33 @@ impl SourceWriter {
             Err(failure) => failure,
         };
         tally.entry(class.name.clone()).or_default().errors += 1;
-        let record = self.dead_letter(classes, DeadLetter { item, stage, reason }).await?;
+        let original = input.map_or_else(|| OriginalRecord::of(&item), |input| *input);
+        let letter = DeadLetter { item, stage, reason };
+        let record = Box::pin(self.dead_letter_of(classes, letter, original)).await?;
         Ok(Some(PreparedRecord { class: String::new(), record }))
     }
 
-    /// Builds the record for the dead-letter topic, which is created if it is missing.
+    /// Builds the dead letter for an output record that the broker has rejected.
     pub(crate) async fn dead_letter(
         &self,
         classes: &Classes,
         letter: DeadLetter,
     ) -> Result<ProducerRecord, WriteError> {
+        let original = letter.as_output();
+        Box::pin(self.dead_letter_of(classes, letter, original)).await
+    }
+
+    /// Builds the record for the dead-letter topic, which is created if it is missing.
+    async fn dead_letter_of(
+        &self,
+        classes: &Classes,
+        letter: DeadLetter,
+        original: OriginalRecord,
+    ) -> Result<ProducerRecord, WriteError> {
         let topics = self.topics();
         let limits =
             topics.dead_letter_limits(&self.pipe.errors, &self.mixed_class(classes)).await?;
-        Ok(letter.into_record(&self.pipe, limits.record_bytes_max))
+        Ok(self.letters.of_source(letter, original, limits.record_bytes_max).await?)
     }
 
     /// Creates `topic` if it is missing, and reports configs that promise less than its events'

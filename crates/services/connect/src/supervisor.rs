@@ -19,6 +19,7 @@ use crate::lookup_table_loader::Lookups;
 use crate::pipe_context::PipeContext;
 use crate::pipe_error::PipeError;
 use crate::pipe_progress;
+use crate::redrive;
 use crate::sink_positions::TopicOrigins;
 use crate::sink_runner::drain;
 use crate::source_writer::SourceWriter;
@@ -177,11 +178,12 @@ async fn once(job: &PipeContext) -> Option<PipeError> {
         Err(error) => return Some(error),
     };
     let lookups = Arc::new(Lookups::new(&job.pipe, &job.report.matches));
+    let ordinary = Box::pin(carry(job, &lookups, &origins));
     tokio::select! {
         biased;
         Err(error) = lookups.keep(&job.worker.client) => Some(error.into()),
         never = Box::pin(input_monitor::run(job, &origins)) => match never {},
-        ended = carry(job, &lookups, &origins) => ended,
+        ended = Box::pin(redrive::alongside(job, &lookups, &origins, ordinary)) => ended,
     }
 }
 

@@ -16,12 +16,13 @@ use keld_schemas::{Leaf, Readable, TypeTree};
 use keld_security::acl::AclOperation;
 use keld_types::{PartitionIndex, TopicName, TopicPartition};
 
-use crate::dead_letters::DeadLetter;
+use crate::dead_letters::{DeadLetter, DeadLetters};
 use crate::input_guard::InputGuard;
 use crate::lookup_table_loader::Lookups;
 use crate::output_topics::Topics;
 use crate::pipe_context::{
     GroupWait, LEAVE_TIMEOUT, PipeContext, committed_offsets, consume, consumed_item,
+    consumed_record,
 };
 use crate::pipe_error::PipeError;
 use crate::pipe_transactions::{Consumed, PipeTransactions};
@@ -45,6 +46,7 @@ struct TopicCopier<'a> {
     topics: Topics,
     decoder: RecordDecoder,
     type_headers: TypeHeaders,
+    letters: DeadLetters,
 }
 
 /// What the outputs of a consumed record have in common.
@@ -76,16 +78,7 @@ pub(crate) async fn run(
         Ok(consumer) => consumer,
         Err(error) => return Some(error.into()),
     };
-    let client = &job.worker.client;
-    let mut copier = TopicCopier {
-        job,
-        lookups,
-        steps: ConsumedSteps::new(job, lookups),
-        to,
-        topics: Topics::new(client, &job.permissions),
-        decoder: RecordDecoder::new(client, &job.pipe, Decoding::Topic),
-        type_headers: TypeHeaders::default(),
-    };
+    let mut copier = TopicCopier::new(job, lookups, to);
     let ended = tokio::select! {
         biased;
         () = job.end.cancelled() => None,
@@ -96,7 +89,34 @@ pub(crate) async fn run(
     ended
 }
 
-impl TopicCopier<'_> {
+/// Writes the records of a redrive in a transaction that also commits `consumed`.
+pub(crate) async fn write_again(
+    job: &PipeContext,
+    lookups: &Lookups,
+    transactions: &mut PipeTransactions,
+    items: Vec<Item>,
+    consumed: &Consumed,
+) -> Result<(), PipeError> {
+    let mut copier = TopicCopier::new(job, lookups, job.pipe.target_topic().unwrap_or_default());
+    copier.letters.expect(&items).await;
+    copier.write(transactions, items.into_iter().map(consumed_record).collect(), consumed).await
+}
+
+impl<'a> TopicCopier<'a> {
+    fn new(job: &'a PipeContext, lookups: &'a Lookups, to: &'a str) -> Self {
+        let client = &job.worker.client;
+        Self {
+            job,
+            lookups,
+            steps: ConsumedSteps::new(job, lookups),
+            to,
+            topics: Topics::new(client, &job.permissions),
+            decoder: RecordDecoder::new(client, &job.pipe, Decoding::Topic),
+            type_headers: TypeHeaders::default(),
+            letters: DeadLetters::new(job),
+        }
+    }
+
     async fn copy(&mut self, consumer: &mut Consumer) -> Result<Infallible, PipeError> {
         let PipeContext { worker, pipe, report, permissions, .. } = self.job;
         let id = (&*pipe.name, &*worker.name);
@@ -377,6 +397,6 @@ impl TopicCopier<'_> {
         (letter.item.partition, letter.item.offset) = (input.partition.get(), *offset);
         let (pipe, class) = (&self.job.pipe, self.job.classes.borrow().strictest());
         let limits = self.topics.dead_letter_limits(&pipe.errors, &class).await?;
-        Ok(letter.into_record(pipe, limits.record_bytes_max))
+        Box::pin(self.letters.of_consumed(letter, limits.record_bytes_max)).await
     }
 }

@@ -13,7 +13,7 @@ use keld_env::BoxFuture;
 use keld_env::os::isolated;
 use keld_metrics::{Labels, MetricFamily};
 use keld_pipes::whole_transactions::DatabaseSources;
-use keld_pipes::{Classes, Ownership, Pipe, PipeDefinition, State};
+use keld_pipes::{Classes, Ownership, Pipe, PipeDefinition, RedriveRequest, State};
 use keld_security::acl::AclOperation;
 use keld_transport::timer;
 use tokio::sync::{Notify, watch};
@@ -64,6 +64,7 @@ struct RunningPipe {
     ownership: Option<Ownership>,
     permissions: Arc<OwnerPermissions>,
     report: Arc<StatusReporter>,
+    redrive: watch::Sender<Option<RedriveRequest>>,
     end: CancellationToken,
 }
 
@@ -170,6 +171,7 @@ pub fn start_standalone(worker: &WorkerContext, pipes: Vec<Pipe>, classes: Class
             tables: Arc::default(),
             is_standalone: true,
             matched: None,
+            redrive: watch::channel(None).1,
             end: running.end.child_token(),
         };
         running.spawn(worker, thread, supervise(job));
@@ -234,6 +236,7 @@ async fn follow(worker: WorkerContext, authorizer: Arc<dyn PipeAuthorizer>, runn
             let permissions = Arc::new(OwnerPermissions::new(&authorizer, ownership.as_ref()));
             protect_outputs(&permissions, name, state, &authorizer);
             let end = running.end.child_token();
+            let redrive = watch::Sender::new(pending_redrive(state, name));
             match parsed {
                 Ok(pipe) => {
                     let worker = on_own_thread(&worker, name);
@@ -258,6 +261,7 @@ async fn follow(worker: WorkerContext, authorizer: Arc<dyn PipeAuthorizer>, runn
                         tables,
                         is_standalone: false,
                         matched: None,
+                        redrive: redrive.subscribe(),
                         end,
                     };
                     running.spawn(&job.worker.clone(), 0, supervise(job));
@@ -274,12 +278,17 @@ async fn follow(worker: WorkerContext, authorizer: Arc<dyn PipeAuthorizer>, runn
                     ownership,
                     permissions,
                     report,
+                    redrive,
                     end,
                 },
             );
             is_changed = true;
         }
         for (name, one) in &pipes {
+            let request = pending_redrive(state, name);
+            if *one.redrive.borrow() != request {
+                one.redrive.send_replace(request);
+            }
             *one.report.gaps() = state.gaps.get(name).cloned().unwrap_or_default();
         }
         if is_changed {
@@ -291,6 +300,10 @@ async fn follow(worker: WorkerContext, authorizer: Arc<dyn PipeAuthorizer>, runn
             news.notify_one();
         }
     }
+}
+
+fn pending_redrive(state: &State, pipe: &str) -> Option<RedriveRequest> {
+    state.redrives.get(pipe).filter(|request| request.is_pending).cloned()
 }
 
 /// `worker` with a thread and connections of its own, so that a slow pipe delays no other.

@@ -80,6 +80,8 @@ pub struct Item {
     pub provenance: Option<Box<Provenance>>,
     /// Set if a `mask` or `remove` has changed the key.
     pub hidden_key: Option<HiddenKey>,
+    /// Whether it is a dead letter's record, which a sink must write although it has passed its offset.
+    pub is_redriven: bool,
 }
 
 /// The effect of a record on the row of its key.

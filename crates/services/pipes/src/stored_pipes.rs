@@ -8,6 +8,8 @@
 //! | `gap/NAME/TOPIC` | the [`InputGap`] of the pipe in that topic |
 //! | `checkpoints/NAME` | the pipe's [`InputStarts`] |
 //! | `progress/NAME` | the [`PipeProgress`] of the pipes of this name |
+//! | `redrive/NAME` | the pipe's newest [`RedriveRequest`] |
+//! | `letter-key/NAME` | the key that encrypts the originals in the pipe's dead letters |
 //! | `former-owner/NAME` | the principal that owned the deleted pipe |
 //! | `origin/TOPIC` | the [`TopicOrigin`] of a former mirror that a sink reads |
 //! | `classes` | the `settings` of the event classes |
@@ -39,6 +41,7 @@ use crate::pipe_definition::PipeDefinition;
 use crate::pipe_history::PipeHistory;
 use crate::pipe_owner::{OWNER_SETTING, Owner, Ownership, Requester};
 use crate::pipe_progress::{PendingRename, PipeProgress, Truncation};
+use crate::redrive_request::RedriveRequest;
 use crate::table_status::TableStatuses;
 
 /// The compacted single-partition topic that stores pipe configurations and statuses.
@@ -71,6 +74,10 @@ pub struct State {
     pub starts: BTreeMap<String, InputStarts>,
     /// What the positions of pipes refer to, by pipe name.
     pub progress: BTreeMap<String, PipeProgress>,
+    /// The newest redrive of each pipe, by name. Like its dead letters, it outlasts the pipe.
+    pub redrives: BTreeMap<String, RedriveRequest>,
+    /// The key of each pipe's dead letters, by name. It outlasts the pipe too.
+    pub letter_keys: BTreeMap<String, String>,
     /// The origins of former mirror topics, by topic.
     pub origins: BTreeMap<String, TopicOrigin>,
     /// The event classes.
@@ -196,6 +203,20 @@ pub enum Change {
         topic: String,
         /// The request's ID, which must exceed those of the table's earlier requests.
         id: i64,
+    },
+    /// Stores a request to process a pipe's dead letters again, or its result.
+    Redrive {
+        /// The pipe's name.
+        pipe: String,
+        /// The change is dropped unless this follows the stored one.
+        request: Box<RedriveRequest>,
+    },
+    /// Stores the key of a pipe's dead letters, unless it has one.
+    LetterKey {
+        /// The pipe's name.
+        pipe: String,
+        /// The key in Base64.
+        key: String,
     },
     /// Stores that a pipe has missed records.
     Gap {
@@ -474,6 +495,18 @@ impl State {
             ("progress", None) => {
                 self.progress.remove(name);
             }
+            ("redrive", Some(value)) => {
+                self.redrives.insert(name.to_owned(), decode(key, value)?);
+            }
+            ("redrive", None) => {
+                self.redrives.remove(name);
+            }
+            ("letter-key", Some(value)) => {
+                self.letter_keys.insert(name.to_owned(), decode(key, value)?);
+            }
+            ("letter-key", None) => {
+                self.letter_keys.remove(name);
+            }
             ("origin", Some(value)) => {
                 self.origins.insert(name.to_owned(), decode(key, value)?);
             }
@@ -638,6 +671,15 @@ impl State {
                 let is_new = self.class_topics.get(topic) != Some(configs);
                 let record = || (format!("class-topic/{topic}").into_bytes(), encode(configs));
                 Ok(Vec::from_iter(is_new.then(record)))
+            }
+            Change::Redrive { pipe, request } => {
+                declared(pipe)?;
+                let record = || (format!("redrive/{pipe}").into_bytes(), encode(request));
+                Ok(Vec::from_iter(request.follows(self.redrives.get(pipe)).then(record)))
+            }
+            Change::LetterKey { pipe, key } => {
+                let record = || (format!("letter-key/{pipe}").into_bytes(), encode(key));
+                Ok(Vec::from_iter((!self.letter_keys.contains_key(pipe)).then(record)))
             }
             Change::Pause(name) => paused(name, true, false),
             Change::Stop(name) => paused(name, true, true),

@@ -8,6 +8,7 @@ mod layout_report;
 mod node_states;
 mod ownerless;
 mod progress;
+mod redrive;
 mod status;
 mod tables;
 mod test_with_sample;
@@ -33,6 +34,8 @@ pub(crate) use self::node_states::overall_state;
 pub(crate) use self::ownerless::{owner_command, ownerless};
 pub use self::progress::{InputPosition, PipeReset, resume_note};
 pub(crate) use self::progress::{in_time, lag};
+pub(crate) use self::redrive::redrive_pipes;
+pub use self::redrive::{RedriveOptions, RedrivenPipe};
 pub use self::status::{
     ClassCounts, ConnectorDoc, Explanation, NOT_RUNNING_HINT, NodeStatus, PipeDetails, PipeSummary,
     SettingDoc, counts, explain, list,

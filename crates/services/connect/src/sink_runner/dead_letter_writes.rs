@@ -12,9 +12,11 @@ impl SinkRunner<'_> {
     pub(super) async fn post(&mut self, dead_letters: Vec<DeadLetter>) -> Result<(), PipeError> {
         let (pipe, class) = (&self.job.pipe, self.job.classes.borrow().strictest());
         let limits = self.topics.dead_letter_limits(&pipe.errors, &class).await?;
-        let records =
-            dead_letters.into_iter().map(|it| it.into_record(pipe, limits.record_bytes_max));
-        let records = records.collect();
+        let mut records = Vec::with_capacity(dead_letters.len());
+        for letter in dead_letters {
+            records
+                .push(Box::pin(self.letters.of_consumed(letter, limits.record_bytes_max)).await?);
+        }
         let _wait = self.job.report.wait_for("the brokers to accept dead-letter records");
         self.produce(records).await.map_err(PipeError::from)
     }

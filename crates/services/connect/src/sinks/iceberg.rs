@@ -288,7 +288,8 @@ impl TableSink {
                 next = item.offset;
                 break;
             }
-            if item.offset < buffer.next {
+            buffer.is_redrive = item.is_redriven;
+            if item.offset < buffer.next && !item.is_redriven {
                 continue;
             }
             let record = Record {

@@ -114,6 +114,8 @@ struct PartitionBuffer {
     next: i64,
     /// When the oldest uncommitted batch arrived.
     since: Option<Monotonic>,
+    /// Whether the records are redriven, so that the stored offset is already past them.
+    is_redrive: bool,
 }
 
 fn open(ctx: SinkContext) -> SinkFuture {
@@ -182,6 +184,7 @@ impl ObjectSink {
         }
 
         buffer.next = batch.next.get();
+        buffer.is_redrive = batch.items.first().is_some_and(|item| item.is_redriven);
         buffer.since.get_or_insert(self.ctx.worker.env.clock.monotonic());
         self.has_open_batch = true;
         Ok(WriteOutcome { refused, is_buffered: true, ..WriteOutcome::default() })
@@ -202,7 +205,8 @@ impl ObjectSink {
             }
             let head = log.recover().await?;
             let stored = buffer.identity.position(&head.position);
-            let records = buffer.records.iter().filter(|record| record.offset >= stored);
+            let records =
+                buffer.records.iter().filter(|record| record.offset >= stored || buffer.is_redrive);
             let records: Vec<Record> = records.cloned().collect();
             if records.is_empty() {
                 break;
@@ -216,7 +220,11 @@ impl ObjectSink {
                 .await
                 .ok_or_else(|| PipeError::unavailable("internal error while encoding a file"))??;
             if log
-                .append(&head, position_note(&buffer.identity.topic_id, buffer.next), files)
+                .append(
+                    &head,
+                    position_note(&buffer.identity.topic_id, buffer.next.max(stored)),
+                    files,
+                )
                 .await?
             {
                 break;

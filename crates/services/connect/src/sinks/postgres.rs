@@ -307,7 +307,8 @@ impl PostgresSink {
             }));
         }
 
-        let new = batch.items.partition_point(|item| item.offset < next);
+        let new = batch.items.partition_point(|item| item.offset < next && !item.is_redriven);
+        let is_redrive = batch.items.first().is_some_and(|item| item.is_redriven);
         let (old, items) = batch.items.split_at(new);
         // The group offset was not committed, so these records may not have reached the dead-letter
         // topic.
@@ -322,7 +323,7 @@ impl PostgresSink {
             .collect();
         let mut deferred = None;
         let mut stored = next;
-        if next < batch.next.get() {
+        if next < batch.next.get() || is_redrive {
             let table = (copy.as_mut(), &mut target);
             let outcome = self.write_partition(connection, table, &batch.partition, items).await?;
             if is_cached && outcome.is_err() {
@@ -341,12 +342,14 @@ impl PostgresSink {
                 items.get(*place).map(|item| json!([item.offset, reason]))
             });
             let offsets = literal(&offsets.collect::<Value>().to_string());
-            stored = blocked_at.unwrap_or(batch.next.get());
+            stored = if is_redrive { next } else { blocked_at.unwrap_or(batch.next.get()) };
             let moved = format!(
                 "UPDATE keld_offsets SET topic_id = {}, next = {stored}, refused = {offsets} WHERE {place}",
                 literal(&id),
             );
-            connection.rows(&moved).await?;
+            if !is_redrive {
+                connection.rows(&moved).await?;
+            }
             refused.extend(found.into_iter().map(|(place, reason)| (new + place, reason)));
         }
         connection.rows("COMMIT").await?;
@@ -416,6 +419,18 @@ impl Sink for PostgresSink {
             let followed = self.adopt_name(&mut connection, topic).await;
             self.release(connection, followed.is_ok());
             followed
+        })
+    }
+
+    fn key_columns<'a>(
+        &'a mut self,
+        topic: &'a TopicName,
+    ) -> BoxFuture<'a, Result<Option<Vec<String>>, PipeError>> {
+        Box::pin(async move {
+            let mut connection = self.connected().await?;
+            let found = self.target(&mut connection, topic, &[]).await;
+            self.release(connection, found.is_ok());
+            Ok(found?.map(|(_, target)| target.keys))
         })
     }
 

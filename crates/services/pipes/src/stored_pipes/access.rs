@@ -75,7 +75,9 @@ impl State {
             }
             // An erasure reports the deletes that it takes from a pipe.
             ("gap", Some(_)) if is_stored && user.deletes(topic) => Ok(()),
-            ("gap" | "resync" | "checkpoints" | "former-owner", Some(_)) if is_stored => {
+            ("gap" | "resync" | "redrive" | "checkpoints" | "former-owner", Some(_))
+                if is_stored =>
+            {
                 self.check_owned(pipe, user.principal())
             }
             // The owner of a deleted pipe can still reset it.
@@ -138,6 +140,7 @@ impl State {
             | Change::BeginRename(name, _)
             | Change::EndRename { pipe: name, .. }
             | Change::Resync { pipe: name, .. }
+            | Change::Redrive { pipe: name, .. }
             | Change::Renamed { pipe: name, .. }
             | Change::ForgetTarget { pipe: name, .. }
             | Change::Keep { pipe: name, .. } => self.check_owner(name, requester),
@@ -147,6 +150,7 @@ impl State {
             | Change::Import { name, .. } => self.check_owner(name, requester),
             Change::Gap { .. }
             | Change::ImportGeneration(..)
+            | Change::LetterKey { .. }
             | Change::Origin(..)
             | Change::ClassTopic(..)
             | Change::Classes(_) => Ok(()),

@@ -12,14 +12,14 @@ impl State {
     /// The pipe whose secrets or messages the record `key` may hold.
     pub fn private_to(key: &str) -> Option<&str> {
         match key.split_once('/')? {
-            ("pipe", name) => Some(name),
+            ("pipe" | "redrive" | "letter-key", name) => Some(name),
             ("status", name) => name.split('/').next(),
             _ => None,
         }
     }
 
     /// The value of a record that is [`Self::private_to`] a pipe, for a user who does not own that
-    /// pipe and `reads` some topics. `None` if it is malformed.
+    /// pipe and `reads` some topics. `None` if it is malformed or wholly private.
     pub fn redact_record(
         (key, value): (&str, &[u8]),
         reads: &dyn Fn(&str) -> bool,
@@ -31,6 +31,7 @@ impl State {
             return encode(&status);
         }
 
+        key.strip_prefix("pipe/")?;
         let mut record: PipeRecord = serde_json::from_slice(value).ok()?;
         redact_settings(&mut record.settings, kinds);
         record.kept.iter_mut().for_each(|kept| redact_settings(kept, kinds));
@@ -48,6 +49,8 @@ impl State {
             seen.redacted.insert(name.clone());
         }
 
+        seen.redrives.retain(|name, _| !is_foreign(name));
+        seen.letter_keys.retain(|name, _| !is_foreign(name));
         let statuses = seen.statuses.iter_mut().filter(|((name, _), _)| is_foreign(name));
         statuses.for_each(|(_, status)| status.redact(&|_| false));
         seen

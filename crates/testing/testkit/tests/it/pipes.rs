@@ -46,6 +46,7 @@ mod random_histories;
 mod random_rotations;
 mod real_loggers;
 mod recreated_topics;
+mod redrive;
 mod removals;
 mod retention_holds;
 mod rolling_upgrade;

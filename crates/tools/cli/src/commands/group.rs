@@ -433,18 +433,22 @@ pub(super) fn print_redrive(
     report: &RedriveReport,
     verb: &str,
 ) {
+    let is_empty = report.topics.is_empty() && report.pipes.is_empty();
     match form {
-        OutputFormat::Json => terminal.report(&report.topics),
-        OutputFormat::Table if report.topics.is_empty() && !report.incomplete.is_empty() => {
+        OutputFormat::Json => terminal.report(&report.rows()),
+        OutputFormat::Table if is_empty && !report.incomplete.is_empty() => {
             terminal.line(format!("{verb} no records from {}", report.dead_letter_topic));
         }
-        OutputFormat::Table if report.topics.is_empty() => {
+        OutputFormat::Table if is_empty => {
             terminal.line(format!("no new dead-letter records in {}", report.dead_letter_topic));
         }
         OutputFormat::Table => {
             for sent in &report.topics {
                 let records = plural(sent.records, "record");
                 terminal.line(format!("{verb} {records} to {}", sent.topic));
+            }
+            for pipe in &report.pipes {
+                terminal.line(pipe.summary());
             }
         }
     }

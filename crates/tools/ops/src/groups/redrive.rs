@@ -1,5 +1,5 @@
 //! Republishes dead-letter records to their source partitions: those of a share group, or those
-//! that pipes, Kafka Connect and Spring wrote to a topic (see `origin`).
+//! that Kafka Connect and Spring wrote to a topic (see `origin`). A stored pipe processes its own.
 //!
 //! The consumer group `GROUP.redrive` or `TOPIC.topic.redrive` stores the progress, so a second run
 //! continues where the first one ended.
@@ -18,6 +18,7 @@ use keld_client::{
     Admin, Client, ClientError, ConfigResource, ConfigResourceType, Consumer, ConsumerConfig,
     OffsetAndMetadata, OffsetReset, OffsetSpec, ProducerRecord,
 };
+use keld_connect::LetterOrigin;
 use keld_record::Record;
 use keld_types::{ErrorCode, GroupId, IsolationLevel, Offset, TopicId, TopicName, TopicPartition};
 use serde::Serialize;
@@ -26,6 +27,7 @@ use crate::command_error::{Failure, Outcome};
 use crate::decoded_batches;
 use crate::gaps::Gaps;
 use crate::kafka_error_messages::kafka_message;
+use crate::pipes::{RedriveOptions, RedrivenPipe, redrive_pipes};
 use crate::text_formatting::{plural, shell_quote};
 use origin::Origin;
 use pending_batch::Intent;
@@ -58,6 +60,9 @@ pub struct RedrivenTopic {
     pub topic: String,
     /// The number of dead-letter records that were republished to the topic.
     pub records: u64,
+    /// The only pipe that got them, if they were not appended to the topic.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pipe: Option<String>,
 }
 
 /// The result of a redrive, which republishes dead-letter records to their original topics.
@@ -67,8 +72,25 @@ pub struct RedriveReport {
     pub dead_letter_topic: TopicName,
     /// The topics to which dead-letter records were republished, with the record count of each.
     pub topics: Vec<RedrivenTopic>,
+    /// The pipes that have got their own dead-letter records again.
+    pub pipes: Vec<RedrivenPipe>,
     /// The records that were skipped.
     pub incomplete: Gaps,
+}
+
+impl RedriveReport {
+    /// The number of records for each topic, and for each topic of a pipe.
+    pub fn rows(&self) -> Vec<RedrivenTopic> {
+        let mut rows = self.topics.clone();
+        for RedrivenPipe { pipe, topics, .. } in &self.pipes {
+            rows.extend(topics.iter().map(|(topic, records)| RedrivenTopic {
+                topic: topic.clone(),
+                records: *records,
+                pipe: Some(pipe.clone()),
+            }));
+        }
+        rows
+    }
 }
 
 /// Republishes the share group's new dead-letter records to their source partitions.
@@ -80,21 +102,37 @@ pub async fn redrive(admin: &Admin, group: &str) -> Result<RedriveReport, Failur
     Ok(run.finish(topic))
 }
 
-/// Republishes the new dead-letter records that pipes, Kafka Connect or Spring wrote to `topic`.
-/// Without `execute`, it only counts them.
+/// Has pipes process their new dead-letter records in `topic` again, and republishes those of Kafka
+/// Connect and Spring.
 pub async fn redrive_topic(
     admin: &Admin,
     topic: &TopicName,
-    execute: bool,
+    options: RedriveOptions,
 ) -> Result<RedriveReport, Failure> {
     let ends = ends(admin, topic).await?;
     let mut run = Redrive::new(admin, None, progress_group(&format!("{topic}.topic")))?;
-    if execute {
+
+    // The pipes come first, because the group's offsets then move past their records too.
+    let backlogs = run.backlogs(&ends).await?.into_iter();
+    let pending = backlogs.map(|it| (it.partition, it.from.get()..it.end.get())).collect();
+    let (pipes, unstored) = Box::pin(redrive_pipes(admin, topic, &pending, options)).await?;
+    if let Some(pipe) = unstored.first().filter(|_| !options.is_forced) {
+        let hint = "create it, or add --force to append the records to its input for all consumers";
+        return Err(Failure::failed(format!(
+            "{topic} has records of pipe {pipe}, which does not exist"
+        ))
+        .with_hint(hint));
+    }
+    run.unstored_pipes = unstored;
+
+    if options.executes {
         run.drain(topic, &ends).await?;
     } else {
         run.count(&ends).await?;
     }
-    Ok(run.finish(topic.clone()))
+    let mut report = run.finish(topic.clone());
+    pipes.iter().for_each(|pipe| report.incomplete.merge(pipe.incomplete(topic)));
+    Ok(RedriveReport { pipes, ..report })
 }
 
 /// The state of one run of a `redrive` command.
@@ -124,6 +162,8 @@ struct Redrive<'a> {
     /// The name of each source topic now, by its ID in the dead-letter records. `None` if it is
     /// deleted.
     names: BTreeMap<TopicId, Option<TopicName>>,
+    /// The pipes that cannot process their own records, because they are deleted or run elsewhere.
+    unstored_pipes: Vec<String>,
 }
 
 /// The part of one dead-letter partition whose records have not been republished yet.
@@ -162,6 +202,7 @@ impl<'a> Redrive<'a> {
             without_origin: 0,
             partition_counts: BTreeMap::new(),
             names: BTreeMap::new(),
+            unstored_pipes: Vec::new(),
         })
     }
 
@@ -185,9 +226,12 @@ impl<'a> Redrive<'a> {
         }
 
         let topics = sent.into_iter();
-        let topics =
-            topics.map(|(topic, records)| RedrivenTopic { topic: topic.to_string(), records });
-        RedriveReport { dead_letter_topic, topics: topics.collect(), incomplete }
+        let topics = topics.map(|(topic, records)| RedrivenTopic {
+            topic: topic.to_string(),
+            records,
+            pipe: None,
+        });
+        RedriveReport { dead_letter_topic, topics: topics.collect(), pipes: Vec::new(), incomplete }
     }
 
     /// Counts the records that [`Self::drain`] would republish.
@@ -332,6 +376,7 @@ impl<'a> Redrive<'a> {
         for letter in letters {
             let origin = match self.share_group {
                 Some(group) => Origin::of_share_group(&letter, group),
+                None if self.is_of_stored_pipe(&letter) => continue,
                 None => Origin::of_application(&letter),
             };
             let Some(mut origin) = origin else {
@@ -362,6 +407,11 @@ impl<'a> Redrive<'a> {
             }
         }
         Ok(records)
+    }
+
+    fn is_of_stored_pipe(&self, letter: &Record) -> bool {
+        LetterOrigin::of(letter)
+            .is_some_and(|it| self.unstored_pipes.iter().all(|name| name != it.pipe))
     }
 
     /// Returns the record that `letter` stands for: its copy, or else the one in the source topic.

@@ -40,6 +40,8 @@ pub(super) struct PartitionBuffer {
     pub(super) stored: i64,
     /// Whether the table has gone back to `next`, and the consumer has not yet.
     pub(super) must_rewind: bool,
+    /// Whether the rows are redriven, so that `stored` is already past them.
+    pub(super) is_redrive: bool,
 }
 
 impl PartitionBuffer {
@@ -180,6 +182,7 @@ impl TableWriter {
             is_dirty: false,
             held: 0,
             must_rewind: false,
+            is_redrive: false,
         };
         // A stale offset is too low at worst, and `flush` skips rows that the table has.
         let mut table = self.catalog.recent().await?;
@@ -232,7 +235,8 @@ impl TableWriter {
         for buffer in buffers.values_mut() {
             buffer.detect_restore(&table, self.settings.rules.mode);
             let rows = buffer.ready();
-            let rows = &rows[rows.partition_point(|row| row.offset() < buffer.stored)..];
+            let rows = &rows
+                [rows.partition_point(|row| row.offset() < buffer.stored && !buffer.is_redrive)..];
             if !rows.is_empty() {
                 partitions.push(rows.to_vec());
                 let position = position_note(&buffer.identity.topic_id, buffer.ready_end());

@@ -46,7 +46,7 @@ impl Reader {
         serde_json::from_str(&line).unwrap_or_else(|error| panic!("{error}: {line:?}"))
     }
 
-    fn ask(&mut self, table: &str, sql: &str) -> Result<Value, String> {
+    pub(super) fn ask(&mut self, table: &str, sql: &str) -> Result<Value, String> {
         self.request(&json!({ "table": table, "sql": sql }))
     }
 

@@ -4,6 +4,7 @@ use clap::Args;
 use keld_env::Env;
 use keld_ops::command_error::Outcome;
 use keld_ops::groups::redrive_topic;
+use keld_ops::pipes::RedriveOptions;
 use keld_ops::shared_arguments::topic_name;
 use keld_ops::topics::consumer_groups::redelivery_notes;
 use keld_terminal::stdio::Terminal;
@@ -15,9 +16,12 @@ use crate::commands::{Connect, OutputArgs};
 pub(in crate::commands) struct Redrive {
     /// Dead-letter topic.
     topic: String,
-    /// Republish each record to the partition that it came from.
+    /// Give each record to its pipe again, or else republish it to the partition that it came from.
     #[arg(long)]
     execute: bool,
+    /// Also send a pipe's records if it is unknown whether their keys have newer ones.
+    #[arg(long)]
+    force: bool,
     #[command(flatten)]
     connect: Connect,
     #[command(flatten)]
@@ -31,13 +35,14 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, args: Redrive) -> Ou
         args.connect.confirm(terminal, &format!("republish the records of {topic}"))?;
     }
 
-    let report = redrive_topic(&admin, &topic, args.execute).await?;
+    let options = RedriveOptions { executes: args.execute, is_forced: args.force };
+    let report = redrive_topic(&admin, &topic, options).await?;
     let verb = if args.execute { "republished" } else { "would republish" };
     print_redrive(terminal, args.shown.form(), &report, verb);
     for note in redelivery_notes(&admin, &report, None).await {
         terminal.error(note);
     }
-    if !args.execute && !report.topics.is_empty() {
+    if !args.execute && !(report.topics.is_empty() && report.pipes.is_empty()) {
         terminal.error("nothing was changed; add --execute to republish these records");
     }
     report.incomplete.outcome()

@@ -293,7 +293,13 @@ impl Derivation {
                 if is_own || origins.iter().any(|it| it.is_among(&source.originals, record)) {
                     return Verdict::Erase;
                 }
-                is_suspect &= origins.iter().any(|it| !self.is_guess || it.topic == source.topic);
+                let is_related =
+                    origins.iter().any(|it| !self.is_guess || it.topic == source.topic);
+                // A selection cannot be tested on a record that the letter has only encrypted.
+                if is_related && keld_connect::has_hidden_value(record) {
+                    return Verdict::Doubt;
+                }
+                is_suspect &= is_related;
             }
         }
         if is_suspect && record.value.is_some() { Verdict::Doubt } else { Verdict::Keep }

@@ -1,0 +1,82 @@
+//! Reads a range of a partition's committed records, one fetch at a time, without a consumer.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use keld_client::{Client, ClientError, SharedLog};
+use keld_pipes::{Item, Payload};
+use keld_record::Record;
+use keld_transport::timer;
+use keld_types::{Offset, TopicPartition};
+
+/// The size of a fetch, whose records are held decompressed.
+const FETCH_BYTES: i32 = 1 << 20;
+
+/// The backoff while the partition has an open transaction.
+const RETRY_BACKOFF: Duration = Duration::from_millis(20);
+
+/// The unread part of a range of offsets.
+pub(crate) struct PartitionScan {
+    client: Client,
+    partition: TopicPartition,
+    log: SharedLog,
+    /// The partition's first offset when the scan began.
+    pub(crate) log_start: Offset,
+    pub(crate) next: Offset,
+    end: Offset,
+}
+
+impl PartitionScan {
+    /// Reads those of `offsets` that the partition has now.
+    pub(crate) async fn open(
+        client: &Client,
+        partition: &TopicPartition,
+        offsets: Range<i64>,
+    ) -> Result<Self, ClientError> {
+        let log = SharedLog::sharing(client, partition.clone(), FETCH_BYTES);
+        let log_start = log.start().await?;
+        let end = log.end().await?.min(Offset::new(offsets.end));
+        let next = log_start.max(Offset::new(offsets.start));
+        Ok(Self { client: client.clone(), partition: partition.clone(), log, log_start, next, end })
+    }
+
+    /// The records of the next fetch, which may be none, or `None` at the end.
+    pub(crate) async fn fetch(&mut self) -> Result<Option<Vec<Record>>, ClientError> {
+        if self.next >= self.end {
+            return Ok(None);
+        }
+        let read = Box::pin(self.log.stored_batches(self.next)).await?;
+        if read.next == self.next {
+            timer::sleep(&*self.client.env().clock, RETRY_BACKOFF).await;
+        }
+
+        let damaged = |error: keld_record::RecordError| ClientError::Records {
+            partition: self.partition.clone(),
+            offset: self.next,
+            reason: error.to_string(),
+        };
+        let mut records = Vec::new();
+        for batch in &read.batches {
+            for record in batch.records().map_err(damaged)? {
+                records.push(record.map_err(damaged)?);
+            }
+        }
+        records.retain(|record| (self.next..self.end).contains(&record.offset));
+        self.next = read.next.min(self.end);
+        Ok(Some(records))
+    }
+}
+
+/// A `record` of `partition` as a pipe's input.
+pub(crate) fn stored_item(partition: &TopicPartition, record: Record) -> Item {
+    Item {
+        topic: partition.topic.to_string(),
+        partition: partition.partition.get(),
+        offset: record.offset.get(),
+        timestamp_ms: record.timestamp,
+        key: record.key,
+        value: record.value.map_or(Payload::Nothing, Payload::Bytes),
+        headers: record.headers.into_iter().map(|header| (header.key, header.value)).collect(),
+        ..Item::default()
+    }
+}
