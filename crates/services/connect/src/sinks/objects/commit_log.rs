@@ -7,8 +7,9 @@
 //! | up to the first line feed | a [`Header`] as JSON |
 //! | the rest | the contents of the header's files, in order |
 //!
-//! Publishing copies the files to their paths, and then drops them from the commit. Any writer can
-//! repeat that, and does so before it creates the next commit and deletes the earlier ones.
+//! Publishing copies the files to their paths, and then adds a commit without them. Any writer can
+//! repeat that, and does so before it commits its own files and deletes the earlier commits. No
+//! commit is replaced, because some stores allow only one write per second to a name.
 //!
 //! A stalled writer can therefore create a commit whose number was used and deleted. Only the
 //! commit with the highest number is ever published, so that one has no effect.
@@ -92,7 +93,7 @@ impl CommitLog {
     pub(super) async fn recover(&self) -> Result<Head, PipeError> {
         for _ in 0..ATTEMPTS_MAX {
             let mut numbers = self.numbers().await?;
-            let Some(number) = numbers.pop() else { return Ok(Head::default()) };
+            let Some(mut number) = numbers.pop() else { return Ok(Head::default()) };
             let key = self.key(number);
             let bytes = self.store.get(&key, None).await?;
             // Since the listing, the commit may have been deleted and created by a stalled writer.
@@ -107,7 +108,12 @@ impl CommitLog {
                 self.store.put(path, contents.split_to(*size)).await?;
             }
             if !header.files.is_empty() {
-                self.store.put(&key, encode(header.position.clone(), Vec::new())).await?;
+                numbers.push(number);
+                number = number.saturating_add(1);
+                let published = encode(header.position.clone(), Vec::new());
+                if !self.store.put_if_absent(&self.key(number), published).await? {
+                    continue;
+                }
             }
             for earlier in numbers {
                 self.store.delete(&self.key(earlier)).await?;
@@ -174,7 +180,7 @@ mod tests {
             let files = store.list("t", "").await.expect("listed");
             let files: Vec<_> = files.iter().map(|it| (it.name.as_str(), it.bytes)).collect();
             assert_eq!(files, [("first", 5), ("second", 6)]);
-            assert_eq!(log.numbers().await, Ok(vec![2]));
+            assert_eq!(log.numbers().await, Ok(vec![4]));
         };
         runtime.block_on(run).expect("the test passes");
     }
