@@ -11,7 +11,7 @@ Without arguments, it reads one JSON request per line and prints one JSON respon
 | `sql` | a query over `events`; without it, each row is returned as an object |
 | `filter` | a row filter, with which PyIceberg skips files |
 | `history` | if true, `rows` has the first row of `sql` for each snapshot |
-| `action` | instead of reading: `register` (with `metadata`), `rewrite`, `expire`, or `partitions` for their row counts |
+| `action` | instead of reading: `register` (with `metadata`), `rewrite`, `expire`, `create-aged`, or `partitions` for their row counts |
 
 The response has `rows`, or `error`. PyIceberg adds `types`, `files` and `snapshots`.
 Decimals and times are printed as text, and binary values in Base64.
@@ -25,8 +25,10 @@ import time
 from functools import cache
 from pathlib import Path
 from typing import Any
+from urllib.parse import urlsplit
 
 import duckdb
+import pyarrow
 from pyiceberg.catalog.rest import RestCatalog
 from pyiceberg.table import StaticTable, Table
 
@@ -94,11 +96,29 @@ def read_with_pyiceberg(request: Message) -> Message:
     }
 
 
+def create_aged(request: Message) -> None:
+    """Creates a table with three snapshots that are two days old."""
+    lake = catalog(request["catalog"])
+    rows = pyarrow.table({"id": [1]})
+    table = lake.create_table(f"{request['table']}_new", rows.schema)
+    for _ in range(3):
+        table.append(rows)
+
+    metadata = json.loads(table.metadata.model_dump_json())
+    for entry in metadata["snapshots"] + metadata["snapshot-log"] + metadata["metadata-log"]:
+        entry["timestamp-ms"] -= 2 * 86_400_000
+    path = Path(urlsplit(table.metadata_location).path).with_name("00009-aged.metadata.json")
+    path.write_text(json.dumps(metadata))
+    lake.register_table(request["table"], str(path))
+
+
 def act(request: Message) -> Message:
     if request["action"] == "register":
         lake = catalog(request["catalog"])
         lake.create_namespace_if_not_exists(request["table"].rpartition(".")[0])
         lake.register_table(request["table"], request["metadata"])
+    elif request["action"] == "create-aged":
+        create_aged(request)
     elif request["action"] == "partitions":
         partitions = load(request).inspect.partitions()
         return {"rows": sorted(partitions["record_count"].to_pylist(), reverse=True)}

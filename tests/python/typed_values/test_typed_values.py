@@ -471,7 +471,7 @@ class TypedValues(unittest.TestCase):
         pipe(f"{name}_file", [f"from={name}", "logical.types=false", "sink=file", f"sink.folder={LAKE}"])
         self.check_warning(f"{name}_file", "decimals as bytes")
 
-    def test_tables_and_files_warn_when_they_infer_a_unit(self):
+    def test_tables_and_files_stop_at_a_number_in_another_unit(self):
         name = f"counts{SEED}"
         send(name, [json.dumps({"id": 1}), json.dumps({"id": 2, "at": 1_767_225_600_000})])
         database.execute(f"CREATE TABLE {name} (id int, at timestamp)")
@@ -480,8 +480,12 @@ class TypedValues(unittest.TestCase):
         table_pipe(f"{name}_lenient", "iceberg", [f"from={name}", "sink.column.at=timestamp", "sink.mismatch=other"])
         for sink in TABLE_SINKS:
             table_pipe(f"{name}_{sink}", sink, [f"from={name}", "sink.column.at=timestamp"])
+        rows = [{"at": None}, {"at": datetime.datetime(2026, 1, 1)}]
         for sink in *TABLE_SINKS, "lenient":
-            self.check_warning(f"{name}_{sink}", "times without a unit")
+            self.check(sink, lambda sink=sink: self.read_table(LAKE / f"{name}_{sink}" / name), rows)
+        send(name, [json.dumps({"id": 3, "at": 1_767_225_600})])
+        for sink in *TABLE_SINKS, "lenient":
+            self.check_warning(f"{name}_{sink}", "an unlikely time in milliseconds")
         self.check_warning(f"{name}_rows", "an unlikely time")
 
     def test_a_duration_keeps_its_unit_in_every_column(self):

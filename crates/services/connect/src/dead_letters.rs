@@ -324,11 +324,3 @@ pub fn has_hidden_value(letter: &Record) -> bool {
 fn position(item: &Item) -> (String, i32, i64) {
     (item.topic.clone(), item.partition, item.offset)
 }
-
-/// The warning for copies of database `tables` that have not applied every change.
-pub(crate) fn rejected_changes(tables: &str) -> String {
-    format!(
-        "the copy of {tables} lacks changes that were rejected: the dead-letter topic has the \
-         reasons; correct them, and run keld pipe resync"
-    )
-}

@@ -31,6 +31,8 @@ pub(crate) struct InputTables {
     reader: tokio::sync::Mutex<Option<PositionReader>>,
     known: Mutex<BTreeMap<String, Arc<InputTable>>>,
     is_denied: AtomicBool,
+    /// The topics whose copy needs a snapshot, each with the ID of the last one that does not help.
+    requested: Mutex<BTreeMap<String, i64>>,
     /// The pipes of the cluster. They are read only once a topic is missing.
     pipes: tokio::sync::Mutex<Option<PipeStore>>,
 }
@@ -54,6 +56,16 @@ impl InputTables {
     /// The table of `topic` as of the last refresh.
     pub(crate) fn known(&self, topic: &str) -> Option<Arc<InputTable>> {
         self.known.lock().get(topic).cloned()
+    }
+
+    /// Notes that the copy of `topic` needs a later snapshot than `after`. `input_monitor` asks for it.
+    pub(crate) fn request_snapshot(&self, topic: &str, after: i64) {
+        self.requested.lock().insert(topic.to_owned(), after);
+    }
+
+    /// Whether the source of `table` has yet to begin the snapshot that was requested for `topic`.
+    pub(crate) fn awaits_snapshot(&self, topic: &str, table: &InputTable) -> bool {
+        self.requested.lock().get(topic).is_some_and(|after| table.captured.snapshot <= *after)
     }
 
     /// The topics that need not exist, because their tables have never had a row.

@@ -252,9 +252,10 @@ impl From<TableError> for PipeError {
     fn from(error: TableError) -> Self {
         match error {
             TableError::Unsupported(_) => Self::config(error),
-            TableError::Corrupt(_) | TableError::Encode(_) | TableError::Inexact(_) => {
-                Self::data(error)
-            }
+            TableError::Corrupt(_)
+            | TableError::Encode(_)
+            | TableError::Inexact(_)
+            | TableError::Record { .. } => Self::data(error),
         }
     }
 }

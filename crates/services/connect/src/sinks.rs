@@ -17,11 +17,3 @@ pub(crate) const ISOLATE_TABLES: Setting = Setting {
     form: SettingType::Word(&["true", "false"]),
     about: "whether a table that cannot be written is set aside and retried while the others continue, or stops the pipe",
 };
-
-/// The warning for a time `column` whose records and settings state no unit.
-fn inferred_unit_warning(topic: &str, column: &str) -> String {
-    format!(
-        "field {column} of {topic} has times without a unit, which is inferred from their size \
-         and is wrong around 1970: state it, as in sink.column.{column}=time(ms)"
-    )
-}

@@ -2,8 +2,10 @@
 
 use std::fmt;
 
+use bytes::Bytes;
 use keld_pipes::change_event::{
-    ChangeEvent, ChangeKind, LiteralColumns, is_keld_source, source_lsn, unwrap_payload,
+    ChangeEvent, ChangeKind, LiteralColumns, is_keld_source, is_unchanged, source_lsn,
+    unwrap_payload,
 };
 use keld_pipes::lossless_text;
 use keld_schemas::change_event::is_keld_version;
@@ -15,6 +17,9 @@ use serde_json::{Map, Value};
 
 use crate::decimal;
 use crate::error::RecordError;
+
+/// The name and the value of a record's header.
+pub(crate) type Header = (Bytes, Option<Bytes>);
 
 /// The top-level fields of a row, with their types.
 #[derive(Clone, Debug, Default)]
@@ -45,6 +50,8 @@ pub(crate) struct RowChange {
     pub(crate) unchanged: Vec<String>,
     /// The position of the change in PostgreSQL's WAL.
     pub(crate) lsn: Option<i64>,
+    /// Whether the value is a change event, instead of a plain row or a tombstone.
+    pub(crate) is_envelope: bool,
 }
 
 /// The parts of an envelope that a table stores. Building `source` and `before` as JSON values costs
@@ -158,9 +165,42 @@ fn decode_decimals(value: &mut Value, types: &TypeTree) {
     }
 }
 
+/// The types of the image `name` of a change event, or of a plain row if there is no name.
+fn row_types(types: &TypeTree, row_schema: Option<Value>, name: Option<&str>) -> TypeTree {
+    let payload = if row_schema.is_some() { types.field("payload") } else { types };
+    let mut types = row_schema
+        .map_or(TypeTree::Unknown, |schema| TypeTree::of_connect(&schema, Detail::Declarations));
+    types.declare(name.map_or(payload, |name| payload.field(name)));
+    types
+}
+
+/// The old row in a change event that has `types`.
+pub(crate) fn old_fields(value: &[u8], types: &TypeTree) -> Option<Fields> {
+    let ChangeEvent { before, row_schema, source, .. } =
+        ChangeEvent::new(serde_json::from_slice(value).ok()?);
+    let Value::Object(values) = before else { return None };
+
+    // Only the new row has the declarations of a captured table.
+    let has_new_types = matches!(types.field("after"), TypeTree::Object(_));
+    let types = row_types(types, row_schema, Some(if has_new_types { "after" } else { "before" }));
+    Some(Fields { values, types, is_captured: is_keld_source(&source) }.decoded())
+}
+
 impl RowChange {
+    /// Takes the unchanged fields from the `old` row.
+    pub(crate) fn complete(&mut self, mut old: Fields) {
+        self.unchanged.retain(|name| {
+            let value = old.values.swap_remove(name).filter(|it| !is_unchanged(it));
+            value.map(|value| self.fields.values.insert(name.clone(), value)).is_none()
+        });
+    }
+
     /// Parses a record's value, which has `types`.
-    pub(crate) fn parse(value: Option<&[u8]>, types: &TypeTree) -> Result<Self, RecordError> {
+    pub(crate) fn parse(
+        value: Option<&[u8]>,
+        types: &TypeTree,
+        headers: &[Header],
+    ) -> Result<Self, RecordError> {
         let not_an_object = RecordError::NotAChange("the value is not a JSON object");
         let Some((ChangeEvent { kind, row, row_schema, source, .. }, lsn, is_captured)) =
             read_event(value)
@@ -179,21 +219,16 @@ impl RowChange {
             }
         };
         if matches!(operation, Operation::Delete | Operation::Truncate) {
-            return Ok(Self { operation, fields: Fields::default(), unchanged: Vec::new(), lsn });
+            let fields = Fields::default();
+            return Ok(Self { operation, fields, unchanged: Vec::new(), lsn, is_envelope });
         }
 
-        let payload = if row_schema.is_some() { types.field("payload") } else { types };
-        let actual = if is_envelope { payload.field("after") } else { payload };
-        let mut types = row_schema.map_or(TypeTree::Unknown, |schema| {
-            TypeTree::of_connect(&schema, Detail::Declarations)
-        });
-        types.declare(actual);
-
+        let types = row_types(types, row_schema, is_envelope.then_some("after"));
         let Value::Object(mut values) = row else {
             let no_row = RecordError::NotAChange("the event has no row in `after`");
             return Err(if is_envelope { no_row } else { not_an_object });
         };
-        let literals = LiteralColumns::of_source(&source);
+        let literals = LiteralColumns::of_record(&source, headers);
         let mut unchanged = Vec::new();
         values.retain(|name, value| {
             let is_kept = !literals.is_unchanged(name, value);
@@ -201,7 +236,7 @@ impl RowChange {
             is_kept
         });
         let fields = Fields { values, types, is_captured }.decoded();
-        Ok(Self { operation, fields, unchanged, lsn })
+        Ok(Self { operation, fields, unchanged, lsn, is_envelope })
     }
 }
 
@@ -242,7 +277,7 @@ mod tests {
         for start in [&br#"{"before":{"a":""#[..], br#"{ "before":{"a":""#] {
             let parse = |text: &[u8]| {
                 let event = [start, text, br#""},"after":{"a":1},"source":{},"op":"u"}"#].concat();
-                RowChange::parse(Some(event.as_slice()), &TypeTree::Unknown)
+                RowChange::parse(Some(event.as_slice()), &TypeTree::Unknown, &[])
             };
             assert!(parse(b"a").is_ok());
             assert!(parse(b"\xff").is_err());
@@ -254,7 +289,7 @@ mod tests {
         for after in [r#"{"b":1.10,"\u0061":{"x":[1]},"b":2}"#, "{}", "null", "[1]", "7"] {
             let event = format!(r#"{{"before":null,"after":{after},"source":{{}},"op":"c"}}"#);
             let parse = |text: &str| {
-                format!("{:?}", RowChange::parse(Some(text.as_bytes()), &TypeTree::Unknown))
+                format!("{:?}", RowChange::parse(Some(text.as_bytes()), &TypeTree::Unknown, &[]))
             };
             assert_eq!(parse(&event), parse(&format!(" {event}")));
         }

@@ -9,29 +9,34 @@
 //! | `value` | a value that is not a JSON object |
 //! | `_other` | fields that have no column, as JSON, so that nothing is lost |
 
+mod lost_columns;
 mod outdated_columns;
+mod units;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
-use keld_schemas::{Node, Origin, TypeTree};
+use keld_schemas::{Leaf, Node, Origin, TypeTree};
 use ring::digest::{SHA256, digest};
 use serde_json::Value;
 
+pub use self::lost_columns::LostColumns;
 pub use self::outdated_columns::MigratedSource;
+pub use self::units::ColumnUnits;
+use self::units::UNITS;
 use crate::change_event::{Fields, Operation};
 use crate::column_types::TypeRules;
-use crate::datum::{Datum, any_primitive, has_nanoseconds, is_encoded, lacks_unit};
+use crate::datum::{Datum, any_primitive, has_nanoseconds, is_encoded};
 use crate::error::{RecordError, TableError};
 use crate::iceberg_schema::{ColumnType, Field, Schema, is_free};
 use crate::packed_values::PackedValues;
 use crate::partition::{PartitionSpec, TimeTransform};
 use crate::row_stages::{Fitted, PendingRow, Record, Row, VALUE, ValueFormat};
 use crate::schema_evolution::{self, COLUMNS_MAX, Inference, WideningCost, fits};
-use crate::table::{Table, TableChange};
+pub(crate) use crate::table::OFFSET;
+use crate::table::{MODE, Table, TableChange};
 
 pub(crate) const PARTITION: &str = "_topic_partition";
-pub(crate) const OFFSET: &str = "_offset";
 pub(crate) const TIME: &str = "_time";
 pub(crate) const KEY: &str = "_key";
 pub(crate) const OTHER: &str = "_other";
@@ -64,9 +69,6 @@ const METADATA_COLUMNS: [(&str, ColumnType); 5] = [
     (OTHER, ColumnType::String),
 ];
 
-/// The table property that stores the [`Mode`].
-const MODE: &str = "keld.mode";
-
 /// The maximum number of passes over a batch's rows to infer column types. Each pass can widen a
 /// type by one step, and a type can be widened at most five times.
 const PASSES_MAX: usize = 6;
@@ -93,12 +95,19 @@ impl Mode {
         properties.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
     }
 
-    /// The body of the request that creates a table in a REST catalog.
-    pub fn create_request(self, name: &str, location: Option<&str>) -> Vec<u8> {
+    /// The body of the request that creates a table in a REST catalog, with one more `property`.
+    pub fn create_request(
+        self,
+        name: &str,
+        location: Option<&str>,
+        property: (String, String),
+    ) -> Vec<u8> {
         let fields = METADATA_COLUMNS.map(|(name, kind)| Field::new(name, kind)).into();
         let mut schema = Schema { fields, last_id: 0 };
         schema_evolution::assign_ids(&mut schema);
-        Table::create_request(name, location, &schema, self.properties())
+        let mut properties = self.properties();
+        properties.extend([property]);
+        Table::create_request(name, location, &schema, properties)
     }
 }
 
@@ -124,6 +133,8 @@ pub struct ColumnRules {
     pub rewrite_bytes_max: i64,
     /// The transform and the column by which to partition. `None` keeps the table's spec.
     pub partitioning: Option<(TimeTransform, String)>,
+    /// Whether the files belong to no table, so that a wider column needs no rewrite.
+    pub is_standalone: bool,
 }
 
 /// Maps records to the columns of one version of an Iceberg table, according to the pipe's column
@@ -142,7 +153,17 @@ pub struct Layout {
     key_fields: BTreeSet<i32>,
     /// A hash of the table's columns.
     version: [u8; 16],
-    column_without_unit: OnceLock<String>,
+    units: ColumnUnits,
+    lost: LostColumns,
+}
+
+/// The reason why a column cannot be widened for a value.
+#[derive(Clone, Copy)]
+enum Unfit {
+    /// The column keeps its type. Holds advice for the user.
+    Value(&'static str),
+    /// The table is larger than `sink.rewrite.bytes`.
+    LargeTable,
 }
 
 /// The evolved Iceberg schema that can store a batch of rows, and whether existing data files stay
@@ -229,17 +250,17 @@ impl Layout {
                 table.location()
             )));
         }
-        let is_legacy = mode.is_none() && table.schema().has_column(OTHER);
+        let is_legacy = mode.is_none() && !rules.is_standalone && table.schema().has_column(OTHER);
         let hash = digest(&SHA256, format!("{is_legacy} {:?}", table.schema().fields).as_bytes());
-        let is_small = table.bytes().is_some_and(|bytes| bytes <= rules.rewrite_bytes_max);
         Ok(Self {
             is_legacy,
-            may_rewrite: is_small && (rules.mode == Mode::Upsert || !table.has_deletes()),
+            may_rewrite: table.bytes().is_none_or(|bytes| bytes <= rules.rewrite_bytes_max),
             partition_column: partition_column(table.schema()),
             partition_sources: table.partition_source_ids(),
             key_fields: table.key_field_ids(),
             version: hash.as_ref().first_chunk().copied().unwrap_or_default(),
-            column_without_unit: OnceLock::new(),
+            units: ColumnUnits::of(table),
+            lost: LostColumns::new(),
             rules: Arc::clone(rules),
             table: Arc::clone(table),
         })
@@ -255,14 +276,29 @@ impl Layout {
         self.rules.declared.iter().filter(is_ignored).map(|(name, _)| name.as_str())
     }
 
-    /// The first timestamp column that has received a number without a unit.
-    pub fn column_without_unit(&self) -> Option<&str> {
-        self.column_without_unit.get().map(String::as_str)
+    /// Whether the table must stop at a record with this error, because it would be wrong without
+    /// the record. The other records go to the dead-letter topic.
+    pub fn must_stop(&self, error: &RecordError) -> bool {
+        match error {
+            RecordError::NotAChange(_) => false,
+            RecordError::UnknownRow | RecordError::Unit { .. } | RecordError::RewriteLimit(_) => {
+                true
+            }
+            RecordError::Mismatch { .. }
+            | RecordError::RequiredMismatch { .. }
+            | RecordError::Required(_) => self.rules.mode == Mode::Upsert,
+        }
     }
 
-    /// Whether the table has a column `name` of type `string`.
-    pub fn is_text(&self, name: &str) -> bool {
-        self.table.schema().find(name).is_some_and(|column| column.kind == ColumnType::String)
+    /// Whether the table had `column` before the sink added its own.
+    fn is_foreign(&self, column: &Field) -> bool {
+        let own = self.table.schema().find(OFFSET);
+        column.id != 0 && own.is_none_or(|own| column.id < own.id)
+    }
+
+    /// Whether the user has chosen the type of `column`.
+    fn is_declared(&self, column: &Field) -> bool {
+        self.is_foreign(column) || self.declared_type(&column.name).is_some()
     }
 
     pub(crate) fn is_legacy(&self) -> bool {
@@ -301,7 +337,7 @@ impl Layout {
     /// The field `name` of `row`, whose JSON is `value`. The record's schema takes precedence over the
     /// pipe's settings, unless only the settings specify an encoding. For example, the settings can
     /// supply the time unit for a plain `long` in the schema.
-    pub(crate) fn node<'a>(&'a self, row: &'a Fields, name: &str, value: &'a Value) -> Node<'a> {
+    fn stated_node<'a>(&'a self, row: &'a Fields, name: &str, value: &'a Value) -> Node<'a> {
         let own = row.types.field(name);
         let is_described = || {
             let is_declared = own.declaration().is_some_and(|it| it.origin != Origin::Captured);
@@ -311,9 +347,26 @@ impl Layout {
             Some(setting) if !is_encoded(own) && (is_encoded(setting) || !is_described()) => {
                 setting
             }
+            Some(setting)
+                if is_encoded(setting) && matches!(own.leaf(), Some(Leaf::AssignedCount(_))) =>
+            {
+                setting
+            }
             _ => own,
         };
         Node { value, types }
+    }
+
+    /// Like [`Self::stated_node`], but a whole number without a unit has that of its column.
+    pub(crate) fn node<'a>(&'a self, row: &'a Fields, name: &str, value: &'a Value) -> Node<'a> {
+        self.with_column_unit(name, self.stated_node(row, name, value))
+    }
+
+    fn with_column_unit<'a>(&self, name: &str, node: Node<'a>) -> Node<'a> {
+        match self.types_of_count(name) {
+            Some(types) if node.value.is_i64() && !is_encoded(node.types) => Node { types, ..node },
+            _ => node,
+        }
     }
 
     /// The type that the pipe's settings give a new column.
@@ -335,34 +388,29 @@ impl Layout {
         self.rules.declared.get(name).map(configured_type).or_else(of_partitioning)
     }
 
-    /// Notes if `node` is a timestamp whose unit must be inferred.
-    pub(crate) fn note_unit(&self, column: &Field, node: Node<'_>) {
-        if any_primitive(node, &column.kind, lacks_unit) && !self.is_own(&column.name) {
-            self.column_without_unit.get_or_init(|| column.name.clone());
-        }
-    }
-
-    /// Whether [`Self::note_unit`] can still find something.
-    fn may_infer_unit(&self) -> bool {
+    /// Whether a column or a setting can read a number as a time.
+    fn has_time_columns(&self) -> bool {
         let ColumnRules { declared, partitioning, .. } = &*self.rules;
         let mut columns = self.table.schema().fields.iter();
-        self.column_without_unit().is_none()
-            && (partitioning.iter().any(|(_, column)| column != TIME)
-                || declared.values().any(|it| has_time(&configured_type(it)))
-                || columns.any(|it| has_time(&it.kind) && it.name != TIME))
+        partitioning.iter().any(|(_, column)| column != TIME)
+            || declared.values().any(|it| has_time(&configured_type(it)))
+            || columns.any(|it| has_time(&it.kind) && it.name != TIME)
     }
 
-    /// Accepts a record if the table can store it exactly.
-    pub fn admit(&self, record: Record) -> Result<Row, RecordError> {
+    /// Accepts a record if the table can store it exactly. It notes the [units](Self::units) that
+    /// the record gives to columns.
+    pub fn admit(&mut self, record: Record) -> Result<Row, RecordError> {
         let columns = &self.table.schema().fields;
         let is_lenient = self.is_legacy || self.rules.keeps_mismatches;
         let (mut row, fields) = match self.rules.mode {
             Mode::Upsert => Row::of_change(record)?,
             Mode::Append => {
                 let row = Row { record, change: None, fitted: None };
-                // Such a record is not parsed, because it can neither be refused nor cause a warning.
+                // Such a record is not parsed, because it cannot be refused.
                 if is_lenient
-                    && !self.may_infer_unit()
+                    && !self.rules.is_standalone
+                    && !self.has_time_columns()
+                    && !row.record.types.has_leaves()
                     && !columns.iter().any(|column| column.is_required)
                 {
                     return Ok(row);
@@ -376,21 +424,29 @@ impl Layout {
             return Ok(row);
         }
 
+        let fields = self.with_current_names(fields);
+        if let Some(change) = row.change.as_mut().filter(|_| !self.lost.is_empty()) {
+            let unchanged = std::mem::take(&mut change.unchanged).into_iter();
+            change.unchanged = unchanged.filter_map(|name| self.current_name(name)).collect();
+        }
+
         // Only Keld's sources repeat a snapshot. Another producer's bad value must not retype a key.
         let may_retype_keys = row.change.as_ref().is_some_and(|change| change.snapshot.id > 0);
         let rules = self.type_rules(&fields);
         let mut exact_fields = 0;
         let mut needs_other = false;
+        let mut units = None;
         let mut check = |column: &Field| {
             if self.is_own(&column.name) {
                 return Ok(Datum::Null);
             }
             let mut is_partial = false;
             let present = fields.values.get(&column.name);
-            let node = self.node(&fields, &column.name, present.unwrap_or(&Value::Null));
-            self.note_unit(column, node);
+            let node = self.stated_node(&fields, &column.name, present.unwrap_or(&Value::Null));
+            self.check_units(&mut units, column, node, rules)?;
+            let node = self.with_column_unit(&column.name, node);
             let is_inherited = || row.change.iter().any(|it| it.unchanged.contains(&column.name));
-            let outcome = match Datum::of_node(node, &column.kind, rules, &mut is_partial) {
+            let outcome = match self.datum(node, column, rules, &mut is_partial) {
                 Some(Datum::Null) if column.is_required && !is_inherited() => {
                     return Err(RecordError::Required(column.name.clone()));
                 }
@@ -402,10 +458,10 @@ impl Layout {
                 None => self.widen(column, node, rules, may_retype_keys).map(|_| Datum::Null),
             };
             match outcome {
-                Err(advice) if column.is_required || !is_lenient => {
-                    Err(self.mismatch(column, advice))
-                }
-                _ => Ok(outcome.unwrap_or_default()),
+                Ok(datum) => Ok(datum),
+                Err(_) if is_lenient && !column.is_required => Ok(Datum::Null),
+                Err(Unfit::Value(advice)) => Err(self.mismatch(column, advice)),
+                Err(Unfit::LargeTable) => Err(RecordError::RewriteLimit(column.name.clone())),
             }
         };
         let mut values = Vec::with_capacity(columns.len());
@@ -420,6 +476,19 @@ impl Layout {
                 check(&Field::new(name, kind))?;
             }
         }
+        if exact_fields < fields.values.len() && fields.types.has_leaves() {
+            for (name, value) in &fields.values {
+                if !self.table.schema().has_column(name) && self.declared_type(name).is_none() {
+                    let node = self.stated_node(&fields, name, value);
+                    let column = Field::new(name, rules.column_type(node.types));
+                    self.check_units(&mut units, &column, node, rules)?;
+                }
+            }
+        }
+        if let Some(units) = units {
+            self.units = units;
+        }
+
         row.fitted = (exact_fields == fields.values.len()).then(|| Fitted {
             version: self.version,
             // Long strings are parsed quickly, and a copy of them would halve the data files.
@@ -470,24 +539,25 @@ impl Layout {
         &self.table.schema().fields
     }
 
-    /// Returns the type to which `column` must be widened to store `node`. If it cannot be
-    /// widened, the error is advice for the user.
+    /// Returns the type to which `column` must be widened to store `node`.
     fn widen(
         &self,
         column: &Field,
         node: Node<'_>,
         rules: TypeRules,
         may_retype_keys: bool,
-    ) -> Result<ColumnType, &'static str> {
-        const FIX_VALUE: &str = "correct the value";
-        const REPLACE_COLUMN: &str = "correct the value, or resync if the source has a new type";
+    ) -> Result<ColumnType, Unfit> {
+        const FIX_VALUE: Unfit = Unfit::Value("correct the value");
+        const REPLACE_COLUMN: Unfit =
+            Unfit::Value("correct the value, or resync if the source has a new type");
         let declared = self.declared_type_for(&column.name, node.types, rules);
         if declared.is_some_and(|kind| kind.to_string() == column.kind.to_string()) {
             return Err(FIX_VALUE);
         }
         let is_copy = self.rules.mode == Mode::Upsert;
         // With `sink.mismatch=other`, a `date` column stays, and `_other` gets the timestamp.
-        let widens_dates = is_copy && !self.rules.keeps_mismatches && column.id != 0;
+        let keeps_type = self.rules.keeps_mismatches && !self.rules.is_standalone;
+        let widens_dates = !keeps_type && column.id != 0;
         let mut kind = match (&column.kind, rules.column_type(node.types)) {
             (ColumnType::Date, wider) if widens_dates && is_time(&wider) => wider,
             (own, _) => own.clone(),
@@ -497,7 +567,10 @@ impl Layout {
         for _ in 0..2 {
             inference.adapt(&mut kind, node, 0);
         }
-        let Some(committed) = self.table.schema().find(&column.name) else { return Ok(kind) };
+        let committed = self.table.schema().find(&column.name);
+        let Some(committed) = committed.filter(|_| !self.rules.is_standalone) else {
+            return Ok(kind);
+        };
         let is_key = committed.any(&|it| self.key_fields.contains(&it.id));
         // With `sink.mismatch=other`, an optional key keeps its type, and `_other` gets the value.
         let is_strict = !self.rules.keeps_mismatches || committed.is_required;
@@ -509,11 +582,24 @@ impl Layout {
             WideningCost::Metadata => Ok(kind),
             WideningCost::Impossible if is_copy => Err(REPLACE_COLUMN),
             WideningCost::Impossible => Err(FIX_VALUE),
-            // One bad record must not turn a column of an event table into text.
-            WideningCost::RewriteAsText if self.rules.mode == Mode::Append => Err(FIX_VALUE),
+            // The source's column is no longer a time, so its snapshot replaces this one.
+            WideningCost::RewriteAsText
+                if rules.is_captured
+                    && is_time(&committed.kind)
+                    && !is_time(&rules.column_type(node.types)) =>
+            {
+                Err(REPLACE_COLUMN)
+            }
+            // The user has chosen the column's type, or another place for such values.
+            WideningCost::RewriteAsText
+                if (keeps_type || self.is_foreign(committed))
+                    && (!is_copy || is_time(&committed.kind)) =>
+            {
+                Err(if is_copy { REPLACE_COLUMN } else { FIX_VALUE })
+            }
             _ if is_pinned && is_copy => Err(REPLACE_COLUMN),
             _ if is_pinned || self.is_legacy => Err(FIX_VALUE),
-            _ if !self.may_rewrite => Err("raise sink.rewrite.bytes so that the column is widened"),
+            _ if !self.may_rewrite => Err(Unfit::LargeTable),
             _ => Ok(kind),
         }
     }
@@ -524,7 +610,7 @@ impl Layout {
         // Parsing a row again is the largest cost of a commit.
         let unchecked = if rows.iter().all(|it| self.fitted(it).is_some()) { &[] } else { rows };
         let format = self.value_format();
-        self.evolve_for(rows, unchecked.iter().map(|row| row.fields(format)))
+        self.evolve_for(rows, unchecked.iter().map(|row| self.fields(row, format)))
     }
 
     /// Returns the table's schema with a column for each field of the change event `sample`, unless
@@ -654,6 +740,9 @@ impl Layout {
             let mut properties = self.rules.mode.properties();
             properties.retain(|name, _| self.table.property(name).is_none());
             change.properties = properties;
+        }
+        if self.units != ColumnUnits::of(&self.table) {
+            change.properties.insert(UNITS.to_owned(), serde_json::json!(self.units).to_string());
         }
         change.schema = schema;
         Ok(change)

@@ -1,8 +1,13 @@
 //! Typed values, and their exact conversion from JSON.
 
 use bytes::Bytes;
+use jiff::SignedDuration;
+use jiff::civil::DateTime;
 use keld_pipes::timestamps;
-use keld_schemas::{BinaryForm, Leaf, Node, Origin, TimeValue, TypeTree};
+use keld_schemas::{
+    BinaryForm, DataType, Leaf, LogicalType, Node, Origin, TimeUnit, TimeValue, TypeTree,
+    UnlikelyTime,
+};
 use keld_types::base64;
 use serde_json::{Map, Number, Value};
 
@@ -12,6 +17,13 @@ use crate::iceberg_schema::{ColumnType, Field};
 
 pub(crate) const DAY_US: i64 = 86_400_000_000;
 const DAY_NS: i128 = 86_400_000_000_000;
+const SECOND_NS: i64 = 1_000_000_000;
+
+/// The timestamp that DuckDB reads as `infinity`. Its negation is `-infinity`.
+const INFINITE_US: i64 = i64::MAX;
+
+/// The counts of milliseconds that change events have for PostgreSQL's infinite timestamps.
+const INFINITE_MS: [i64; 2] = [9_223_372_036_825_200_000, -9_223_372_036_832_400_000];
 
 /// A value of a column. Types that Iceberg can promote to each other share a variant.
 #[derive(Clone, PartialEq, PartialOrd, Debug, Default)]
@@ -115,7 +127,7 @@ impl Datum {
                 Self::Long(days),
                 ColumnType::Date,
                 ColumnType::Timestamp | ColumnType::Timestamptz,
-            ) => Some(Self::Long(days.saturating_mul(DAY_US))),
+            ) => Some(Self::Long(days.saturating_mul(DAY_US).max(-INFINITE_US))),
             (value, ..) => {
                 let json = value.to_json(old)?;
                 Self::of_node(Node::untyped(&json), new, TypeRules::default(), &mut false)
@@ -129,6 +141,7 @@ impl Datum {
             (Self::Null, _) => Value::Null,
             (Self::Boolean(value), _) => (*value).into(),
             (Self::Long(value), ColumnType::Int | ColumnType::Long) => (*value).into(),
+            (Self::Long(count), _) => time_text(*count, kind).into(),
             (Self::Double(value), _) if !value.is_finite() => {
                 value.to_string().replace("inf", "Infinity").into()
             }
@@ -160,14 +173,25 @@ impl Datum {
     }
 }
 
-/// Whether stored values of this type can be turned back into the JSON that they came from. Times
-/// and binary data have several encodings.
+/// The ISO 8601 text of a value of the time column `kind`. Beyond the year 9999 it is the count.
+fn time_text(count: i64, kind: &ColumnType) -> String {
+    const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
+    let us = if *kind == ColumnType::Date { count.saturating_mul(DAY_US) } else { count };
+    match (EPOCH.checked_add(SignedDuration::from_micros(us)), kind) {
+        (Ok(time), ColumnType::Date) => time.date().to_string(),
+        (Ok(time), ColumnType::Time) => time.time().to_string(),
+        (Ok(time), ColumnType::Timestamptz) => format!("{time}Z"),
+        (Ok(time), _) => time.to_string(),
+        _ if us == INFINITE_US => "infinity".to_owned(),
+        _ if us <= -INFINITE_US => "-infinity".to_owned(),
+        _ => count.to_string(),
+    }
+}
+
+/// Whether stored values of this type can be turned into JSON. Binary data has several encodings.
 pub(crate) fn has_json_form(kind: &ColumnType) -> bool {
     match kind {
         ColumnType::Map(pair) => pair[0].kind == ColumnType::String && has_json_form(&pair[1].kind),
-        ColumnType::Date | ColumnType::Time | ColumnType::Timestamp | ColumnType::Timestamptz => {
-            false
-        }
         ColumnType::Uuid | ColumnType::Fixed(_) | ColumnType::Binary => false,
         other => other.children().iter().all(|child| has_json_form(&child.kind)),
     }
@@ -178,6 +202,12 @@ fn primitive(node: Node<'_>, kind: &ColumnType, rules: TypeRules) -> Option<Datu
     let is_time_of_day = || match types.leaf()? {
         Leaf::DurationCount(_) => Some(true),
         leaf => Some(leaf.unit()?.0.is_time_of_day()),
+    };
+    let captured = || types.declaration().filter(|it| it.origin == Origin::Captured);
+    let captured_time = || match captured()?.of {
+        DataType::Date => Some(ColumnType::Date),
+        DataType::Timestamp(_) => Some(ColumnType::Timestamp),
+        _ => None,
     };
 
     // The branches of a union share a column, in which a time must not pass for an amount.
@@ -195,6 +225,20 @@ fn primitive(node: Node<'_>, kind: &ColumnType, rules: TypeRules) -> Option<Datu
         (ColumnType::Date, Value::Number(_)) if is_time_of_day().is_some() => {
             let ns = nanoseconds(node).filter(|ns| ns % DAY_NS == 0)?;
             Datum::Long(i32::try_from(ns / DAY_NS).ok()?.into())
+        }
+        // The source has declared that the number is no count of days.
+        (ColumnType::Date, Value::Number(_))
+            if captured().is_some() && captured_time().is_none() =>
+        {
+            return None;
+        }
+        (ColumnType::String, Value::Number(number)) if let Some(time) = captured_time() => {
+            let count = match types.leaf().and_then(Leaf::unit) {
+                Some(_) if time == ColumnType::Timestamp => microseconds(node),
+                Some((LogicalType::Date, _)) => number.as_i64(),
+                _ => None,
+            };
+            Datum::text(&count.map_or_else(|| number.to_string(), |it| time_text(it, &time)))
         }
         (ColumnType::Boolean, Value::Bool(value)) => Datum::Boolean(*value),
         (ColumnType::Int | ColumnType::Date, Value::Number(number)) => {
@@ -311,11 +355,21 @@ pub(crate) fn any_primitive(node: Node<'_>, kind: &ColumnType, test: PrimitiveTe
     }
 }
 
-/// Whether `node` is a timestamp whose unit is inferred from its magnitude.
-pub(crate) fn lacks_unit(node: Node<'_>, kind: &ColumnType) -> bool {
-    matches!(kind, ColumnType::Timestamp | ColumnType::Timestamptz)
-        && node.value.is_number()
-        && !is_encoded(node.types)
+/// The nanoseconds in the unit of a number, if it is a likely time before the year 2286 in only one.
+pub(crate) fn implied_unit(value: &Value) -> Option<i64> {
+    let count = value.as_i64().or_else(|| Some(value.as_f64()? as i64))?;
+    if let Some(us) = sentinel_us(count) {
+        return Some(us / count * 1000);
+    }
+
+    let unit_ns = match count.unsigned_abs() {
+        ..10_000_000_000 => SECOND_NS,
+        10_000_000_000..10_000_000_000_000 => 1_000_000,
+        10_000_000_000_000..10_000_000_000_000_000 => 1000,
+        _ => return Some(1),
+    };
+    let of = LogicalType::Timestamp(TimeUnit::Micros);
+    UnlikelyTime::check_in_unit(of, unit_ns / 1000, count).is_err().then_some(unit_ns)
 }
 
 /// Whether `node` is a time with a fraction of a microsecond, which a column of this type drops.
@@ -358,7 +412,7 @@ fn sentinel_us(number: i64) -> Option<i64> {
 fn nanoseconds(node: Node<'_>) -> Option<i128> {
     let fractional = || {
         let (of, unit_ns) = node.types.leaf()?.unit()?;
-        let is_seconds = unit_ns == 1_000_000_000 && !of.is_time_of_day();
+        let is_seconds = unit_ns == SECOND_NS && !of.is_time_of_day();
         decimal::parse(node.value.as_number()?.as_str(), 38, 9).filter(|_| is_seconds)
     };
     node.time().or_else(|| node.duration()).map(|time| time.nanos).or_else(fractional)
@@ -367,8 +421,21 @@ fn nanoseconds(node: Node<'_>) -> Option<i128> {
 /// Parses a timestamp string or number into microseconds, which is Iceberg's precision.
 pub(crate) fn microseconds(node: Node<'_>) -> Option<i64> {
     let ns = match node.value {
-        Value::String(text) => return timestamps::us_of_text(text.trim()),
-        _ if is_encoded(node.types) => return nanoseconds(node)?.div_euclid(1000).try_into().ok(),
+        Value::String(text) => {
+            return match (text.trim(), node.types.declaration().map(|it| &it.of)) {
+                ("infinity", Some(DataType::Timestamp(_))) => Some(INFINITE_US),
+                ("-infinity", Some(DataType::Timestamp(_))) => Some(-INFINITE_US),
+                (text, _) => timestamps::us_of_text(text),
+            };
+        }
+        value if is_encoded(node.types) => {
+            let us = i64::try_from(nanoseconds(node)?.div_euclid(1000)).ok();
+            let infinite = || value.as_i64().filter(|it| INFINITE_MS.contains(it));
+            return us
+                .or_else(|| Some(infinite()?.signum() * INFINITE_US))
+                .map(|it| it.max(-INFINITE_US));
+        }
+        value if implied_unit(value).is_none() => return (value.as_f64()? == 0.0).then_some(0),
         value => match value.as_i64() {
             Some(number) if sentinel_us(number).is_some() => return sentinel_us(number),
             // A saturated value is beyond the year 2262, so its unit was guessed wrongly.

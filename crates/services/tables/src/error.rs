@@ -16,6 +16,14 @@ pub enum TableError {
     /// stored values exactly. Holds the column's name.
     #[error("a stored value does not fit the new type of column `{0}`")]
     Inexact(String),
+    /// A record can neither be stored nor left out.
+    #[error("cannot store offset {offset}: {error}")]
+    Record {
+        /// The record's offset.
+        offset: i64,
+        /// The reason.
+        error: RecordError,
+    },
 }
 
 impl From<TableError> for String {
@@ -24,7 +32,8 @@ impl From<TableError> for String {
     }
 }
 
-/// The reason why a record cannot become a row. The record goes to the dead-letter topic.
+/// The reason why a record cannot become a row. It goes to the dead-letter topic, unless it
+/// [stops the table](crate::Layout::must_stop).
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum RecordError {
     /// A value does not fit its column, and the column cannot be widened.
@@ -55,4 +64,21 @@ pub enum RecordError {
     /// with a key.
     #[error("cannot apply the record with sink.mode=upsert: {0}")]
     NotAChange(&'static str),
+    /// An update or a delete does not say which row it changes.
+    #[error(
+        "the change has no key and no old row: give the source table a primary key or REPLICA \
+         IDENTITY FULL, or add a `key` transform"
+    )]
+    UnknownRow,
+    /// A number has no known unit, or another one than its column.
+    #[error("field `{field}`: {reason}")]
+    Unit {
+        /// The dotted path of the field.
+        field: String,
+        /// The cause and the suggested fix.
+        reason: String,
+    },
+    /// The column with this name must be widened, but the table is too large to be rewritten.
+    #[error("field `{0}` needs a wider column: raise sink.rewrite.bytes to rewrite the table")]
+    RewriteLimit(String),
 }

@@ -13,7 +13,6 @@ mod column_mapping;
 mod column_setting;
 mod column_types;
 mod compaction;
-mod copy_defects;
 mod data_file;
 mod datum;
 mod decimal;
@@ -35,10 +34,11 @@ mod standalone_file;
 mod table;
 mod upsert;
 
-pub use column_mapping::{ColumnRules, Evolution, Layout, MigratedSource, Mode};
+pub use column_mapping::{
+    ColumnRules, ColumnUnits, Evolution, Layout, LostColumns, MigratedSource, Mode,
+};
 pub use column_setting::{COLUMN_SETTING_SYNTAX, parse_column_setting};
 pub use compaction::{FileRewriter, compaction_candidates};
-pub use copy_defects::CopyDefects;
 pub use data_file::{DataFile, EncodedFile, OffsetRange, relative_path};
 pub use error::{RecordError, TableError};
 pub use iceberg_schema::Schema;
@@ -48,10 +48,13 @@ pub use parquet_reader::{FileParts, Projection};
 pub use partition::{PartitionSpec, TimeTransform};
 pub use row_checksums::{KeySelection, RowChecksums};
 pub use row_encoding::write_data_files;
-pub use row_stages::{PendingRow, Record, Row};
-pub use standalone_file::standalone_file;
-pub use table::{Commit, CommitContext, CommitError, Isolation, ManifestScope, Table, TableChange};
-pub use upsert::{ChangeSet, StoredValues};
+pub use row_stages::{PendingRow, Record, Row, StoredValues};
+pub use standalone_file::{FileColumns, standalone_files};
+pub use table::{
+    Commit, CommitContext, CommitError, DEFECTS, Defect, Isolation, LAST_COMMIT, ManifestScope,
+    Table, TableChange,
+};
+pub use upsert::ChangeSet;
 
 #[cfg(test)]
 mod tests;

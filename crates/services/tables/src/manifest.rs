@@ -1,6 +1,6 @@
 //! Iceberg manifests and manifest lists (format version 2).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde_json::{Map, Value, json};
@@ -60,6 +60,9 @@ const ENTRY: &str = r#"{"type":"record","name":"manifest_entry","fields":[
 const EXISTING: i64 = 0;
 const ADDED: i64 = 1;
 const DELETED: i64 = 2;
+
+/// The key in a manifest list's header that has the table properties of its snapshot, as JSON.
+const STATE: &str = "keld.state";
 
 /// A manifest of the table's current snapshot.
 #[derive(Clone, PartialEq, Debug)]
@@ -279,20 +282,28 @@ impl ManifestDraft {
     }
 }
 
-/// Encodes the manifest list of a snapshot.
+/// Encodes the manifest list of a snapshot. `state` has the table properties that describe its rows.
 pub(crate) fn write_list(
     manifests: &[Manifest],
     snapshot: SnapshotNumbers,
+    state: &BTreeMap<String, String>,
 ) -> Result<Vec<u8>, String> {
     let header = [
         (avro_container::SCHEMA, LIST.to_owned()),
         ("snapshot-id", snapshot.id.to_string()),
+        (STATE, json!(state).to_string()),
         ("sequence-number", snapshot.sequence.to_string()),
         ("format-version", "2".to_owned()),
     ];
     let header = header.into_iter().map(|(name, text)| (name.to_owned(), text)).collect();
     let records: Vec<Value> = manifests.iter().map(|manifest| manifest.listed.clone()).collect();
     avro_container::write(&header, &records)
+}
+
+/// The `state` of [`write_list`]. Other engines and release 0.5 write none.
+pub(crate) fn read_state(bytes: &[u8]) -> Result<Option<BTreeMap<String, String>>, String> {
+    let (header, _) = avro_container::read(bytes)?;
+    Ok(header.get(STATE).and_then(|text| serde_json::from_str(text).ok()))
 }
 
 /// Decodes a manifest list. Fields are matched by ID, because writers name some differently.

@@ -36,7 +36,7 @@ impl PackedValues {
     }
 }
 
-fn pack(values: &[Datum], out: &mut Vec<u8>) {
+pub(crate) fn pack(values: &[Datum], out: &mut Vec<u8>) {
     out.put_u64(values.len() as u64);
     for value in values {
         match value {

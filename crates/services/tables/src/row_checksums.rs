@@ -132,6 +132,12 @@ impl RowChecksums {
             let cells = self.columns.iter().map(|column| {
                 match stored(column.1).zip(column.1.and_then(|index| self.fields.get(index))) {
                     None | Some((Datum::Null, _)) => self.source_text(column, &other),
+                    Some((Datum::Bytes(text), Field { kind, .. }))
+                        if canonical_text::is_spelled_time(column.0.of, kind) =>
+                    {
+                        let text = String::from_utf8_lossy(text).into();
+                        canonical_text::of_source(&text, column.0.of, kind).unwrap_or_default()
+                    }
                     Some((datum, field)) => {
                         canonical_text::of_stored(datum, &field.kind).unwrap_or_default()
                     }

@@ -7,15 +7,15 @@ use keld_pipes::change_event::UNCHANGED;
 use keld_pipes::lossless_text;
 use serde_json::{Map, Value};
 
+use crate::change_event::Fields;
 use crate::column_mapping::{self, HEADERS, KEY, LSN, Layout, OFFSET, OTHER, TIME};
 use crate::data_file::{Content, EncodedFile, OffsetRange, Partition};
 use crate::datum::{Datum, any_primitive, has_nanoseconds};
 use crate::error::TableError;
 use crate::iceberg_schema::{ColumnType, Field, Schema};
 use crate::parquet_writer::{FileWriter, ROW_GROUP_BYTES_MAX};
-use crate::row_stages::{Origin, PendingRow, Row, ValueFormat};
+use crate::row_stages::{Origin, PendingRow, Row, StoredValues, ValueFormat};
 use crate::table::TableChange;
-use crate::upsert::StoredValues;
 
 /// Encodes `rows` as Parquet data files, with the Iceberg schema and partition spec of the commit
 /// `change`. `token` makes the file names unique.
@@ -27,14 +27,7 @@ pub fn write_data_files(
     token: &str,
 ) -> Result<Vec<EncodedFile>, TableError> {
     let columns = &change.schema.fields;
-    let encoder = RowEncoder {
-        layout,
-        stored,
-        format: layout.value_format(),
-        is_evolved: columns != layout.columns(),
-        own_columns: OwnColumns::of(&change.schema),
-        columns: columns.iter().enumerate().map(|(index, it)| (&*it.name, (index, it))).collect(),
-    };
+    let encoder = RowEncoder::new(layout, &change.schema, stored);
     let mut files: BTreeMap<(i32, Partition), (OffsetRange, FileWriter)> = BTreeMap::new();
     let mut buffered_bytes = 0_usize;
     for pending in rows {
@@ -64,7 +57,8 @@ pub fn write_data_files(
     files.into_iter().map(finish).collect()
 }
 
-struct RowEncoder<'a> {
+/// Converts rows to the values of a schema's columns.
+pub(crate) struct RowEncoder<'a> {
     layout: &'a Layout,
     stored: &'a StoredValues,
     format: ValueFormat,
@@ -104,8 +98,28 @@ impl OwnColumns {
     }
 }
 
-impl RowEncoder<'_> {
-    fn encode(&self, pending: &PendingRow) -> Vec<Datum> {
+impl<'a> RowEncoder<'a> {
+    pub(crate) fn new(layout: &'a Layout, schema: &'a Schema, stored: &'a StoredValues) -> Self {
+        let columns = schema.fields.iter().enumerate();
+        Self {
+            layout,
+            stored,
+            format: layout.value_format(),
+            is_evolved: schema.fields != layout.columns(),
+            own_columns: OwnColumns::of(schema),
+            columns: columns.map(|(index, it)| (&*it.name, (index, it))).collect(),
+        }
+    }
+
+    /// The values that the old row of a change event has in the table.
+    pub(crate) fn encode_old(&self, row: &Row) -> Vec<Datum> {
+        let fields = self.layout.with_current_names(row.record.old_fields().unwrap_or_default());
+        let (mut values, other) = self.convert(&fields);
+        self.fill_own_columns(row, other, &mut values);
+        values
+    }
+
+    pub(crate) fn encode(&self, pending: &PendingRow) -> Vec<Datum> {
         if !self.is_evolved
             && let Some(packed) = self.layout.fitted(pending).and_then(|it| it.values.as_ref())
         {
@@ -114,30 +128,7 @@ impl RowEncoder<'_> {
             return values;
         }
 
-        let mut values = vec![Datum::Null; self.columns.len()];
-        let mut other = Map::new();
-        let fields = pending.fields(self.format);
-        let rules = self.layout.type_rules(&fields);
-        for (name, value) in fields.values.iter().filter(|(_, value)| !value.is_null()) {
-            let mut is_partial = true;
-            if let Some((index, column)) = self.columns.get(&**name)
-                && !self.layout.is_own(name)
-            {
-                is_partial = false;
-                let node = self.layout.node(&fields, name, value);
-                self.layout.note_unit(column, node);
-                let datum = Datum::of_node(node, &column.kind, rules, &mut is_partial);
-                is_partial |= datum.is_none()
-                    || !self.layout.is_legacy()
-                        && any_primitive(node, &column.kind, has_nanoseconds);
-                let rounds = self.layout.is_legacy() && column.kind == ColumnType::Double;
-                let nearest = || value.as_f64().filter(|_| rounds).map(Datum::Double);
-                values[*index] = datum.or_else(nearest).unwrap_or_default();
-            }
-            if is_partial {
-                other.insert(name.clone(), value.clone());
-            }
-        }
+        let (mut values, mut other) = self.convert(&self.layout.fields(pending, self.format));
         for (name, origin) in &pending.inherited {
             let previous = match origin {
                 Origin::Buffered(_) => continue,
@@ -159,6 +150,33 @@ impl RowEncoder<'_> {
         }
         self.fill_own_columns(&pending.row, other, &mut values);
         values
+    }
+
+    /// The value of each column, and the fields for the column `_other`.
+    fn convert(&self, fields: &Fields) -> (Vec<Datum>, Map<String, Value>) {
+        let mut values = vec![Datum::Null; self.columns.len()];
+        let mut other = Map::new();
+        let rules = self.layout.type_rules(fields);
+        for (name, value) in fields.values.iter().filter(|(_, value)| !value.is_null()) {
+            let mut is_partial = true;
+            if let Some((index, column)) = self.columns.get(&**name)
+                && !self.layout.is_own(name)
+            {
+                is_partial = false;
+                let node = self.layout.node(fields, name, value);
+                let datum = self.layout.datum(node, column, rules, &mut is_partial);
+                is_partial |= datum.is_none()
+                    || !self.layout.is_legacy()
+                        && any_primitive(node, &column.kind, has_nanoseconds);
+                let rounds = self.layout.is_legacy() && column.kind == ColumnType::Double;
+                let nearest = || value.as_f64().filter(|_| rounds).map(Datum::Double);
+                values[*index] = datum.or_else(nearest).unwrap_or_default();
+            }
+            if is_partial {
+                other.insert(name.clone(), value.clone());
+            }
+        }
+        (values, other)
     }
 
     fn fill_own_columns(&self, row: &Row, other: Map<String, Value>, values: &mut [Datum]) {

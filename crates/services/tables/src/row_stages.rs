@@ -10,7 +10,8 @@ use keld_pipes::lossless_text;
 use keld_schemas::TypeTree;
 use serde_json::Value;
 
-use crate::change_event::{Fields, Operation, RowChange, canonical_key};
+use crate::change_event::{Fields, Header, Operation, RowChange, canonical_key, old_fields};
+use crate::datum::Datum;
 use crate::error::RecordError;
 use crate::packed_values::PackedValues;
 
@@ -74,6 +75,8 @@ pub(crate) struct Change {
     /// arrives as a delete event and an insert event.
     pub(crate) key_change: Option<(String, String)>,
     pub(crate) snapshot: SnapshotMark,
+    /// Keld's headers of a row without an envelope. One names the values that only look unchanged.
+    headers: Vec<Header>,
 }
 
 /// The timestamp and LSN of a change event, which order it relative to the events of other Kafka
@@ -107,21 +110,42 @@ pub struct PendingRow {
 #[derive(Clone, Debug)]
 pub(crate) enum Origin {
     Buffered(Arc<Row>),
-    Stored(StoredRow),
+    /// The live row with this key.
+    Stored(String),
     Unknown,
 }
 
-/// Identifies a version of a row that is already stored in the Iceberg table: either the live row
-/// with a key, or the newest row with that key before a given change event.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) struct StoredRow {
-    pub(crate) key: String,
-    /// If set, selects the key's newest row that precedes this change, even if that row is deleted.
-    /// If `None`, selects the key's live row.
-    pub(crate) before: Option<ChangeOrder>,
+/// The TOAST values that were read from the Iceberg table's existing rows, keyed by key and then by
+/// column name. They complete the change events in which PostgreSQL omitted an unchanged value.
+#[derive(Debug, Default)]
+pub struct StoredValues(pub(crate) BTreeMap<String, BTreeMap<String, Datum>>);
+
+impl StoredValues {
+    pub(crate) fn get(&self, key: &str) -> Option<&BTreeMap<String, Datum>> {
+        self.0.get(key)
+    }
 }
 
 impl Record {
+    /// Parses the record as a row change. Without a key, only its old row identifies the row.
+    fn change(&self, headers: &[Header]) -> Result<RowChange, RecordError> {
+        let mut change = RowChange::parse(self.value.as_deref(), &self.types, headers)?;
+        let has_old_row = matches!(change.operation, Operation::Upsert | Operation::Delete);
+        // The tombstone that follows a delete event without a key changes nothing.
+        if self.key.is_some() || !has_old_row || self.value.is_none() {
+            return Ok(change);
+        }
+        if !change.is_envelope {
+            return Err(RecordError::NotAChange("it has no key: add a `key` transform"));
+        }
+        change.complete(self.old_fields().ok_or(RecordError::UnknownRow)?);
+        Ok(change)
+    }
+
+    pub(crate) fn old_fields(&self) -> Option<Fields> {
+        old_fields(self.value.as_deref()?, &self.types)
+    }
+
     /// Copies the key, the value and the headers, so that they keep no larger buffer in memory.
     #[must_use]
     pub fn detached(mut self) -> Self {
@@ -138,15 +162,10 @@ impl Row {
     /// Parses a Kafka record as a row change for a table in upsert mode. Returns the change and the
     /// fields of the new row.
     pub(crate) fn of_change(mut record: Record) -> Result<(Self, Fields), RecordError> {
-        let RowChange { operation, fields, unchanged, lsn } =
-            RowChange::parse(record.value.as_deref(), &record.types)?;
+        let RowChange { operation, fields, unchanged, lsn, is_envelope } =
+            record.change(&record.headers)?;
         let key = record.key.as_deref().map(canonical_key);
-        if key.is_none() && matches!(operation, Operation::Upsert | Operation::Delete) {
-            return Err(RecordError::NotAChange(
-                "it has no key: give the source table a primary key, or add a `key` transform",
-            ));
-        }
-        let headers = std::mem::take(&mut record.headers);
+        let mut headers = std::mem::take(&mut record.headers);
         let other = |name: &str| {
             let (_, value) = headers.iter().rfind(|(known, _)| known == name)?;
             value.as_deref().map(canonical_key)
@@ -159,7 +178,9 @@ impl Row {
             Operation::Delete | Operation::Truncate => None,
         };
         let snapshot = SnapshotMark::of(&headers);
-        let change = Some(Change { operation, key, unchanged, lsn, key_change, snapshot });
+        headers.retain(|(name, _)| !is_envelope && name.starts_with(b"__keld."));
+        headers.shrink_to_fit();
+        let change = Some(Change { operation, key, unchanged, lsn, key_change, snapshot, headers });
         Ok((Self { record, change, fitted: None }, fields))
     }
 
@@ -185,6 +206,11 @@ impl Row {
         ROW_BYTES + length(key) + length(value) + headers.sum::<usize>() + inherited + packed
     }
 
+    /// The canonical key of a row in upsert mode.
+    pub(crate) fn key(&self) -> Option<&str> {
+        self.change.as_ref()?.key.as_deref()
+    }
+
     pub(crate) fn order(&self) -> ChangeOrder {
         let lsn = self.change.as_ref().and_then(|change| change.lsn);
         ChangeOrder { time_ms: self.record.time_ms, lsn }
@@ -193,9 +219,12 @@ impl Row {
     /// Parses the row's fields.
     pub(crate) fn fields(&self, format: ValueFormat) -> Fields {
         let Record { value, types, .. } = &self.record;
-        if self.change.is_some() {
-            let event = RowChange::parse(value.as_deref(), types);
-            return event.map(|event| event.fields).unwrap_or_default();
+        if let Some(change) = &self.change {
+            return self
+                .record
+                .change(&change.headers)
+                .map(|event| event.fields)
+                .unwrap_or_default();
         }
         let Some(bytes) = value else { return Fields::default() };
         let value = match serde_json::from_slice(bytes) {
@@ -223,21 +252,5 @@ pub(crate) struct ValueFormat {
 impl From<Arc<Row>> for PendingRow {
     fn from(row: Arc<Row>) -> Self {
         Self { row, inherited: BTreeMap::new() }
-    }
-}
-
-impl PendingRow {
-    /// Returns the row's fields, including the unchanged TOAST values that it takes from earlier
-    /// buffered rows.
-    pub(crate) fn fields(&self, format: ValueFormat) -> Fields {
-        let mut fields = self.row.fields(format);
-        for (name, origin) in &self.inherited {
-            if let Origin::Buffered(earlier) = origin
-                && let Some(value) = earlier.fields(format).values.swap_remove(name)
-            {
-                fields.values.insert(name.clone(), value);
-            }
-        }
-        fields
     }
 }

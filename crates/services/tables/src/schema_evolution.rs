@@ -169,7 +169,10 @@ pub(crate) fn fall_back_to_text(old: &ColumnType, new: &mut ColumnType) {
         for (old, new) in old.children().iter().zip(new.children_mut()) {
             fall_back_to_text(&old.kind, &mut new.kind);
         }
-    } else if cost(old, new) != WideningCost::Metadata && has_json_form(old) {
+    } else if cost(old, new) != WideningCost::Metadata
+        && has_json_form(old)
+        && *old != ColumnType::Date
+    {
         *new = ColumnType::String;
     }
 }

@@ -40,7 +40,7 @@ impl SnapshotStart {
 pub(crate) struct SourceSnapshot {
     pub(crate) id: i64,
     /// `None` once the earlier rows are deleted.
-    open: Option<SnapshotStart>,
+    pub(crate) open: Option<SnapshotStart>,
 }
 
 impl SourceSnapshot {

@@ -11,6 +11,7 @@
 mod commit;
 mod metadata;
 mod rest_catalog_messages;
+mod rollback;
 mod snapshot_expiry;
 
 use std::cmp::Reverse;
@@ -20,12 +21,22 @@ use serde_json::Value;
 
 pub use self::commit::{Commit, CommitContext, CommitError, Isolation, TableChange};
 use self::metadata::{Metadata, NO_PARTITION_ID, Snapshot, StoredSpec};
-use self::snapshot_expiry::REPLACED;
+use self::rollback::Rollback;
+pub use self::rollback::{DEFECTS, Defect, LAST_COMMIT};
 use crate::data_file::{Content, DataFile, relative_path};
 use crate::error::TableError;
 use crate::iceberg_schema::{Field, Schema, is_free};
 use crate::manifest::{self, Manifest};
 use crate::partition::{PartitionField, PartitionSpec, TimeTransform};
+
+/// The column with the record's offset. Its field ID shows which engine has created the table.
+pub(crate) const OFFSET: &str = "_offset";
+
+/// The table property that stores the setting `sink.mode`.
+pub(crate) const MODE: &str = "keld.mode";
+
+/// The table property that stores the last `TRUNCATE`, as `PARTITION TIMESTAMP [LSN]`.
+pub(crate) const TRUNCATED: &str = "keld.truncated";
 
 /// How many manifests [`ManifestScope::Recent`] loads. The data files in older manifests are too
 /// large to compact.
@@ -44,6 +55,7 @@ pub struct Table {
     document: Metadata,
     schema: Schema,
     manifests: Vec<Manifest>,
+    rollback: Rollback,
 }
 
 /// The set of manifests to load from a table.
@@ -70,7 +82,13 @@ impl Table {
             document: Metadata::default(),
             schema: Schema::default(),
             manifests: Vec::new(),
+            rollback: Rollback::None,
         }
+    }
+
+    /// A table that only holds the columns of standalone files.
+    pub(crate) fn standalone(schema: Schema) -> Self {
+        Self { schema, ..Self::new("/standalone") }
     }
 
     /// Parses the metadata file of a table without a catalog.
@@ -115,7 +133,8 @@ impl Table {
         let fields = document.current_schema().map_or(&Value::Null, |schema| &schema.fields);
         let schema = Schema::of_fields(fields, document.last_column_id)
             .map_err(|name| unsupported(&format!("column {name} has an unsupported type")))?;
-        Ok(Self { location, version, document, schema, manifests: Vec::new() })
+        let table = Self { version, document, schema, ..Self::new(&location) };
+        Ok(Self { rollback: table.detect_rollback(), ..table })
     }
 
     /// The table's absolute location.
@@ -133,8 +152,13 @@ impl Table {
         &self.schema
     }
 
-    /// The value of a table property.
+    /// The value of a table property. After a rollback, an offset is that of the current snapshot.
     pub fn property(&self, name: &str) -> Option<&str> {
+        if let Rollback::Restored(state) = &self.rollback
+            && let Some(value) = state.get(name)
+        {
+            return Some(value);
+        }
         self.document.properties.get(name).map(String::as_str)
     }
 
@@ -161,27 +185,6 @@ impl Table {
     fn snapshot(&self) -> Option<&Snapshot> {
         let id = self.document.current_snapshot_id?;
         self.document.snapshots.iter().rfind(|snapshot| snapshot.snapshot_id == id)
-    }
-
-    /// Whether the current snapshot is known not to descend from Keld's last change of rows.
-    pub(crate) fn is_rolled_back(&self) -> bool {
-        let snapshots = &self.document.snapshots;
-        let own = snapshots.iter().rfind(|it| {
-            it.summary_value(REPLACED).is_some() && it.summary_value("operation") != Some("replace")
-        });
-        let Some(own) = own else { return false };
-
-        let mut wanted = self.document.current_snapshot_id;
-        for snapshot in snapshots.iter().rev() {
-            if Some(snapshot.snapshot_id) != wanted {
-                continue;
-            }
-            if snapshot.sequence_number <= own.sequence_number {
-                return snapshot.snapshot_id != own.snapshot_id;
-            }
-            wanted = snapshot.parent_snapshot_id;
-        }
-        false
     }
 
     /// Whether the table has had a commit.

@@ -3,6 +3,9 @@
 mod checksums;
 mod columns;
 mod commits;
+mod copies;
+mod rollbacks;
+mod units;
 mod upserts;
 
 use std::collections::BTreeMap;
@@ -15,9 +18,9 @@ use crate::datum::Datum;
 use crate::iceberg_schema::ColumnType;
 use crate::{
     ChangeSet, ColumnRules, Commit, CommitContext, DataFile, EncodedFile, Evolution, FileKeys,
-    FileParts, FileRewriter, Layout, ManifestScope, Mode, PendingRow, PositionDeletes, Projection,
-    Record, RecordError, RowIndex, Table, TableChange, TableError, compaction_candidates,
-    write_data_files,
+    FileParts, FileRewriter, Layout, LostColumns, ManifestScope, Mode, PendingRow, PositionDeletes,
+    Projection, Record, RecordError, RowIndex, Table, TableChange, TableError,
+    compaction_candidates, write_data_files,
 };
 
 const LOCATION: &str = "/tables/a";
@@ -30,6 +33,9 @@ struct MemoryTable {
     /// The simulated time in seconds. Each commit advances it by one.
     clock: i64,
     next_offset: i64,
+    lost: LostColumns,
+    /// Whether the sink would have given up a commit, because it lacks a value or an old row.
+    is_incomplete: bool,
 }
 
 fn rules(mode: Mode) -> ColumnRules {
@@ -83,6 +89,8 @@ impl MemoryTable {
             index: RowIndex::default(),
             clock: 0,
             next_offset: 0,
+            lost: LostColumns::new(),
+            is_incomplete: false,
         }
     }
 
@@ -91,6 +99,9 @@ impl MemoryTable {
         let mut table = Table::read(location, version, metadata).expect("metadata");
         let list = &self.files[table.list_path().expect("a snapshot")];
         table.load_manifest_list(list).expect("a list");
+        if let Some(path) = table.rollback_list() {
+            table.follow_rollback(&self.files[path]).expect("a list");
+        }
         for path in table.select_manifests(ManifestScope::All, None) {
             table.load_manifest(&path, self.files[&path].clone()).expect("a manifest");
         }
@@ -108,7 +119,7 @@ impl MemoryTable {
 
     fn context(&self) -> CommitContext {
         let random = u128::from(self.clock.unsigned_abs()) << 66;
-        CommitContext { now_ms: self.clock * 1000, random, history_ms: 5000 }
+        CommitContext { now_ms: self.clock * 1000, random, history_ms: Some(5000) }
     }
 
     fn put(&mut self, files: impl IntoIterator<Item = EncodedFile>, change: &mut TableChange) {
@@ -141,13 +152,16 @@ impl MemoryTable {
     }
 
     fn layout(&self) -> Layout {
-        Layout::new(&self.rules, &self.table).expect("the same mode")
+        let mut layout = Layout::new(&self.rules, &self.table).expect("the same mode");
+        layout.set_lost_columns(self.lost.clone());
+        layout
     }
 
     /// Writes `records` to the test table in one commit, and returns the errors of the records that
     /// were rejected.
     fn write(&mut self, records: impl IntoIterator<Item = Record>) -> Vec<RecordError> {
-        let (mut partitions, mut errors, layout) = (vec![Vec::new(); 3], Vec::new(), self.layout());
+        let (mut partitions, mut errors, mut layout) =
+            (vec![Vec::new(); 3], Vec::new(), self.layout());
         for record in records {
             let partition = record.partition as usize;
             self.next_offset += 1;
@@ -161,10 +175,13 @@ impl MemoryTable {
             Mode::Append => partitions.into_iter().flatten().map(Into::into).collect(),
             Mode::Upsert => set.rows().to_vec(),
         };
+        let units = layout.units().clone();
         let mut change = loop {
-            match self.layout().evolve(&rows) {
+            layout = self.layout();
+            assert!(layout.add_units(&units));
+            match layout.evolve(&rows) {
                 Evolution::Extended(schema) => {
-                    break self.layout().change(schema).expect("a change");
+                    break layout.change(schema).expect("a change");
                 }
                 Evolution::Replaced(schema) => {
                     let files: Vec<DataFile> = self.table.data_files().cloned().collect();
@@ -175,6 +192,8 @@ impl MemoryTable {
                 }
             }
         };
+        set.match_old_rows(&layout, &change.schema);
+        let rows = if self.rules.mode == Mode::Upsert { set.rows().to_vec() } else { rows };
         for file in self.table.data_files() {
             let projection = FileKeys::projection(&change.schema);
             let keys = FileKeys::read(&self.fetch(file, &projection), &projection).expect("keys");
@@ -183,12 +202,13 @@ impl MemoryTable {
                 set.read(file, &parts, &projection, &deleted).expect("rows");
             }
         }
+        self.is_incomplete |= set.lacks_values() || set.lacks_old_rows();
         let token = self.clock.to_string();
-        let files = write_data_files(&self.layout(), &change, &rows, set.stored(), &token);
+        let files = write_data_files(&layout, &change, &rows, set.stored(), &token);
         self.put(files.expect("data files"), &mut change);
         let deletes = set.finish(&mut change, &self.index, &token).expect("delete files");
         self.put(deletes, &mut change);
-        change.properties.insert("next".to_owned(), self.next_offset.to_string());
+        change.properties.insert("keld.p.0".to_owned(), format!("id {}", self.next_offset));
         self.commit(&change);
         errors
     }

@@ -1,15 +1,19 @@
 //! Computes the net effect of buffered change events: the rows to write and the rows to delete.
 //!
 //! Kafka orders records only within a partition, which is enough for the changes of one key.
-//! `TRUNCATE` and key changes span partitions, and are ordered by [`ChangeOrder`].
+//! `TRUNCATE` spans partitions, and is ordered by [`ChangeOrder`]. So does a key change, whose two
+//! events are matched.
+
+mod old_rows;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use indexmap::IndexMap;
 
+use self::old_rows::OldRows;
 use crate::change_event::Operation;
-use crate::column_mapping::{KEY, LSN, OFFSET, OTHER, PARTITION, TIME};
+use crate::column_mapping::{KEY, LSN, Layout, OFFSET, OTHER, PARTITION, TIME};
 use crate::data_file::{DataFile, EncodedFile, Partition};
 use crate::datum::Datum;
 use crate::error::TableError;
@@ -18,27 +22,9 @@ use crate::key_positions::{
     FileKeys, KeyHash, PositionDeletes, RowIndex, delete_file_path, key_hash,
 };
 use crate::parquet_reader::{FileParts, Projection};
-use crate::row_stages::{Change, ChangeOrder, Origin, PendingRow, Row, StoredRow};
+use crate::row_stages::{Change, ChangeOrder, Origin, PendingRow, Row, StoredValues};
 use crate::source_snapshot::{SOURCE_SNAPSHOT, SnapshotStart, SourceSnapshot};
-use crate::table::{Isolation, Table, TableChange};
-
-/// The table property that stores the last `TRUNCATE`, as `PARTITION TIMESTAMP [LSN]`.
-const TRUNCATED: &str = "keld.truncated";
-
-/// The TOAST values that were read from the Iceberg table's existing rows, keyed by row and then by
-/// column name. They complete the change events in which PostgreSQL omitted an unchanged value.
-#[derive(Debug, Default)]
-pub struct StoredValues(BTreeMap<StoredRow, (Recency, BTreeMap<String, Datum>)>);
-
-/// The sort key that decides which stored row of a key is the newest: the change's timestamp and
-/// LSN, then its Kafka offset.
-type Recency = (ChangeOrder, i64);
-
-impl StoredValues {
-    pub(crate) fn get(&self, row: &StoredRow) -> Option<&BTreeMap<String, Datum>> {
-        self.0.get(row).map(|(_, values)| values)
-    }
-}
+use crate::table::{Isolation, TRUNCATED, Table, TableChange};
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 struct Truncation {
@@ -72,11 +58,18 @@ pub struct ChangeSet {
     truncations: Vec<Truncation>,
     /// The state of the source table's repeated snapshot, if this commit changes it.
     snapshot: Option<SourceSnapshot>,
-    /// If this commit completes that snapshot, the start before which it deletes all rows.
-    replaced_before: Option<SnapshotStart>,
-    /// The existing table rows from which new rows take their unchanged TOAST values, by the hash
-    /// of their key.
-    origins: BTreeMap<KeyHash, BTreeSet<StoredRow>>,
+    /// The ID of the newest repeated snapshot that the table or the changes have begun.
+    snapshot_id: i64,
+    /// The start of that snapshot, if the table may still have earlier rows.
+    snapshot_start: Option<SnapshotStart>,
+    /// Whether this commit completes that snapshot, and so deletes those rows.
+    completes_snapshot: bool,
+    /// The updates and deletes without a key, until [`Self::match_old_rows`] takes them.
+    keyless_changes: Vec<Arc<Row>>,
+    old_rows: Option<OldRows>,
+    /// The keys of the existing rows from which new rows take their unchanged TOAST values, by
+    /// their hash.
+    origins: BTreeMap<KeyHash, String>,
     inherited_columns: BTreeSet<String>,
     stored: StoredValues,
     /// The rows to delete, by the path of their data file.
@@ -88,7 +81,7 @@ pub struct ChangeSet {
 #[derive(Clone, Debug)]
 enum Version {
     Pending(PendingRow),
-    Stored(StoredRow),
+    Stored(String),
     Deleted,
 }
 
@@ -98,6 +91,7 @@ struct Fold<'a> {
     /// In the order of the events, so that sorting the rows by offset is quick.
     versions: IndexMap<&'a str, Version>,
     keyless: Vec<PendingRow>,
+    keyless_changes: Vec<Arc<Row>>,
     /// A primary key change arrives as a delete event and an insert event. This map holds the rows
     /// that such delete events removed, by old and new key, until the matching insert events are
     /// applied.
@@ -113,8 +107,7 @@ fn changes(rows: &[Arc<Row>]) -> impl DoubleEndedIterator<Item = (&Arc<Row>, &Ch
 
 impl<'a> Fold<'a> {
     fn version(&self, key: &str) -> Version {
-        let stored = || Version::Stored(StoredRow { key: key.to_owned(), before: None });
-        self.versions.get(key).cloned().unwrap_or_else(stored)
+        self.versions.get(key).cloned().unwrap_or_else(|| Version::Stored(key.to_owned()))
     }
 
     /// Whether `change` is the insert event of a primary key change whose delete event has not been
@@ -129,8 +122,14 @@ impl<'a> Fold<'a> {
 
     fn apply(&mut self, row: &Arc<Row>, change: &'a Change) {
         let Some(key) = change.key.as_deref() else {
-            let inherited = change.unchanged.iter().map(|name| (name.clone(), Origin::Unknown));
-            self.keyless.push(PendingRow { row: Arc::clone(row), inherited: inherited.collect() });
+            if change.operation != Operation::Insert && row.record.value.is_some() {
+                self.keyless_changes.push(Arc::clone(row));
+            }
+            if change.operation != Operation::Delete {
+                let unknown = change.unchanged.iter().map(|name| (name.clone(), Origin::Unknown));
+                self.keyless
+                    .push(PendingRow { row: Arc::clone(row), inherited: unknown.collect() });
+            }
             return;
         };
         if change.operation == Operation::Delete {
@@ -145,18 +144,10 @@ impl<'a> Fold<'a> {
         let previous = match &change.key_change {
             None if change.unchanged.is_empty() => Version::Deleted,
             None => self.version(key),
-            Some(keys) => match self.moved.get_mut(keys).and_then(VecDeque::pop_front) {
-                Some(version) => version,
-                None => match self.version(&keys.0) {
-                    Version::Pending(old) if old.row.order().precedes(row.order()) => {
-                        Version::Pending(old)
-                    }
-                    _ => Version::Stored(StoredRow {
-                        key: keys.0.clone(),
-                        before: Some(row.order()),
-                    }),
-                },
-            },
+            // Without its delete event, the old key's row may be missing or outdated.
+            Some(keys) => {
+                self.moved.get_mut(keys).and_then(VecDeque::pop_front).unwrap_or(Version::Deleted)
+            }
         };
         let origin = |name: &String| match &previous {
             Version::Pending(old) => {
@@ -225,8 +216,15 @@ impl ChangeSet {
             }
         }
         let truncations = last.iter().map(|(truncation, _)| *truncation).collect();
-        let snapshot = Some(snapshot).filter(|snapshot| *snapshot != earlier);
-        let mut set = Self { truncations, snapshot, replaced_before, ..Self::default() };
+        let mut set = Self {
+            truncations,
+            snapshot_id: snapshot.id,
+            completes_snapshot: replaced_before.is_some(),
+            snapshot_start: replaced_before.or_else(|| snapshot.open.clone()),
+            snapshot: Some(snapshot).filter(|snapshot| *snapshot != earlier),
+            keyless_changes: fold.keyless_changes,
+            ..Self::default()
+        };
         let mut rows = fold.keyless;
         rows.reserve_exact(fold.versions.len());
         for (key, version) in fold.versions {
@@ -240,13 +238,30 @@ impl ChangeSet {
         for (name, origin) in set.rows.iter().flat_map(|pending| &pending.inherited) {
             if let Origin::Stored(stored) = origin {
                 set.inherited_columns.insert(name.clone());
-                set.origins
-                    .entry(key_hash(stored.key.as_bytes()))
-                    .or_default()
-                    .insert(stored.clone());
+                set.origins.insert(key_hash(stored.as_bytes()), stored.clone());
             }
         }
         set
+    }
+
+    /// Whether [`Self::match_old_rows`] has work to do.
+    pub fn has_keyless_changes(&self) -> bool {
+        !self.keyless_changes.is_empty()
+    }
+
+    /// Starts the search for the old rows of the changes without a key, once the commit's `schema`
+    /// is known. Call it before [`Self::search`].
+    pub fn match_old_rows(&mut self, layout: &Layout, schema: &Schema) {
+        let changes = std::mem::take(&mut self.keyless_changes);
+        if !changes.is_empty() {
+            let rows = Arc::make_mut(&mut self.rows);
+            self.old_rows = Some(OldRows::new(layout, schema, &changes, rows));
+        }
+    }
+
+    /// The ID of the newest repeated snapshot that the table or the changes have begun, or 0.
+    pub fn snapshot_id(&self) -> i64 {
+        self.snapshot_id
     }
 
     /// The rows to write.
@@ -265,7 +280,7 @@ impl ChangeSet {
         if std::mem::replace(&mut self.is_hashed, true) {
             return;
         }
-        let keys = self.rows.iter().filter_map(|it| it.row.change.as_ref()?.key.as_deref());
+        let keys = self.rows.iter().filter_map(|it| it.row.key());
         self.changed.reserve_exact(self.rows.len());
         self.changed.extend(keys.map(|key| key_hash(key.as_bytes())));
         self.changed.sort_unstable();
@@ -277,21 +292,19 @@ impl ChangeSet {
         &self.stored
     }
 
-    /// The number of rows to write whose unchanged TOAST values are in no earlier row, or in one
-    /// that may be outdated. Call it after [`Self::read`].
-    pub fn incomplete_rows(&self) -> usize {
-        let is_missing = |origin: &Origin| match origin {
+    /// Whether a row to write has an unchanged TOAST value that is in no earlier row. Call it after
+    /// [`Self::read`].
+    pub fn lacks_values(&self) -> bool {
+        self.rows.iter().flat_map(|row| row.inherited.values()).any(|origin| match origin {
             Origin::Buffered(_) => false,
-            // Another commit has the delete event of the key change, and may have newer values.
-            Origin::Stored(row) => row.before.is_some() || self.stored.get(row).is_none(),
+            Origin::Stored(key) => self.stored.get(key).is_none(),
             Origin::Unknown => true,
-        };
-        self.rows.iter().filter(|row| row.inherited.values().any(is_missing)).count()
+        })
     }
 
-    /// Whether this commit deletes the rows that a repeated snapshot has replaced.
-    fn completes_snapshot(&self) -> bool {
-        self.replaced_before.is_some()
+    /// Whether the old row of a change without a key has not been found.
+    pub fn lacks_old_rows(&self) -> bool {
+        self.old_rows.as_ref().is_some_and(|rows| !rows.is_empty())
     }
 
     /// Marks the rows of one data file that this change set replaces as deleted. Returns the
@@ -308,9 +321,13 @@ impl ChangeSet {
         let mut replaced = keys.positions(&self.changed);
         replaced.retain(|position| !index.is_deleted(file, *position));
         self.deletes.insert(file.path.clone(), replaced);
+        if self.lacks_old_rows() {
+            return Some(Projection::all(schema));
+        }
+
         let mut rows = keys.positions(&self.origins.keys().copied().collect::<Vec<_>>());
         rows.sort_unstable();
-        let reads_all = !self.truncations.is_empty() || self.completes_snapshot();
+        let reads_all = !self.truncations.is_empty() || self.completes_snapshot;
         if rows.is_empty() && !reads_all {
             return None;
         }
@@ -323,8 +340,8 @@ impl ChangeSet {
         Some(Projection { fields, rows: (!reads_all).then_some(rows) })
     }
 
-    /// Scans one Iceberg data file for two things: the unchanged TOAST values that updated rows
-    /// must copy from their old versions, and the rows that a `TRUNCATE` or a snapshot deletes.
+    /// Scans one Iceberg data file for the unchanged TOAST values of updated rows, for the old rows
+    /// of changes without a key, and for the rows that a `TRUNCATE` or a snapshot deletes.
     /// `deleted` holds the sorted positions of the file's already deleted rows.
     pub fn read(
         &mut self,
@@ -338,28 +355,30 @@ impl ChangeSet {
         parts.read(projection, &mut |position, values| {
             let value = |name: &str| values.get(names().position(|known| known == name)?);
             let long = |name: &str| value(name)?.as_long();
-            let is_live = deleted.binary_search(&position).is_err();
+            if deleted.binary_search(&position).is_ok() {
+                return Ok(());
+            }
+
             let time_ms = long(TIME).map_or(i64::MIN, |us| us.div_euclid(1000));
             let order = ChangeOrder { time_ms, lsn: long(LSN) };
             let removes = |truncation: &Truncation| {
                 long(PARTITION) == Some(truncation.partition.into())
                     || order.precedes(truncation.order)
             };
-            let is_replaced = self.replaced_before.as_ref().is_some_and(|start| {
+            let is_replaced = self.snapshot_start.as_ref().is_some_and(|start| {
                 start.replaces(long(PARTITION).zip(long(OFFSET)), long(TIME).map(|_| time_ms))
             });
-            if is_live && (is_replaced || self.truncations.iter().any(removes)) {
+            let key = value(KEY).and_then(Datum::as_bytes);
+            let is_wanted = |old: &mut OldRows| !old.is_empty() && old.take(&values);
+            if is_replaced && self.completes_snapshot
+                || self.truncations.iter().any(removes)
+                || !is_replaced && key.is_none() && self.old_rows.as_mut().is_some_and(is_wanted)
+            {
                 deletes.push(position);
             }
-            let key = value(KEY).and_then(Datum::as_bytes).map(key_hash);
-            let rank = (order, long(OFFSET).unwrap_or_default());
-            for origin in key.and_then(|key| self.origins.get(&key)).into_iter().flatten() {
-                if origin.before.map_or(is_live, |before| order.precedes(before))
-                    && self.stored.0.get(origin).is_none_or(|(best, _)| *best < rank)
-                {
-                    let values = names().cloned().zip(values.iter().cloned()).collect();
-                    self.stored.0.insert(origin.clone(), (rank, values));
-                }
+
+            if let Some(key) = key.and_then(|key| self.origins.get(&key_hash(key))) {
+                self.stored.0.insert(key.clone(), names().cloned().zip(values).collect());
             }
             Ok(())
         })
@@ -378,7 +397,11 @@ impl ChangeSet {
         if let Some(snapshot) = &self.snapshot {
             change.properties.insert(SOURCE_SNAPSHOT.to_owned(), snapshot.to_string());
         }
-        if self.completes_snapshot() {
+        // Two writers could choose the same one of several equal rows.
+        if self.old_rows.is_some() {
+            change.isolation = change.isolation.max(Isolation::NoNewDeletes);
+        }
+        if self.completes_snapshot {
             change.isolation = Isolation::SameSnapshot;
         }
         if let Some(last) = self.truncations.iter().copied().max() {

@@ -88,6 +88,13 @@ impl InputMonitor<'_> {
             }
 
             let Some(table) = table.filter(|_| pipe.writes_copies()) else { continue };
+            if tables.awaits_snapshot(topic, &table) {
+                let store =
+                    self.store.get_or_insert_with(|| PipeStore::without_statuses(&worker.client));
+                if let Err(error) = Box::pin(request_repair(store, topic, &table)).await {
+                    warnings.push(format!("{topic} cannot be read again, because {error}"));
+                }
+            }
             let (state, reason) = match table.captured.is_snapshot_open {
                 _ if is_missing => (TableState::Behind, "its topic does not exist"),
                 true => (TableState::Copying, ""),

@@ -6,8 +6,8 @@
 mod catalog;
 pub(crate) mod cloud_store;
 mod compaction;
-mod defects;
 mod directory_commit;
+mod obstacles;
 mod ordered;
 pub(crate) mod rename_column;
 mod rest_catalog;
@@ -16,6 +16,7 @@ mod settings;
 mod snapshot_gate;
 mod source_schema;
 pub(crate) mod storage;
+mod table_names;
 pub(crate) mod table_reader;
 mod vended_credentials;
 mod writer;
@@ -27,8 +28,9 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use keld_client::Client;
-use keld_pipes::{TableState, TableStatuses};
-use keld_tables::{Mode, Record, committable_rows};
+use keld_pipes::TableStatuses;
+use keld_pipes::change_event::SnapshotMark;
+use keld_tables::{Layout, Mode, Record, RecordError, Row, committable_rows};
 use keld_types::{Offset, TopicName, TopicPartition};
 
 pub(crate) use self::ordered::open_ordered;
@@ -73,8 +75,6 @@ struct TableSink {
     settings: Arc<Settings>,
     origins: Arc<TopicOrigins>,
     sources: Arc<InputTables>,
-    /// Whether records may have other fields and types than their source table.
-    has_transforms: bool,
     tables: BTreeMap<TopicName, BufferedTable>,
     /// For each partition, the offset up to which its records are committed to an Iceberg table. An
     /// entry is removed when [`Sink::settle`] returns it, so that the consumer group commits it.
@@ -95,7 +95,6 @@ struct BufferedTable {
     partition_count: usize,
     /// When the oldest buffered batch arrived.
     since: Option<Duration>,
-    is_compaction_postponed: bool,
     /// The wait of the buffered rows for the other event of a key change, if there is one.
     wait: Option<KeyChangeWait>,
 }
@@ -143,6 +142,23 @@ impl BufferedTable {
     }
 }
 
+/// Checks `records`, each with its index in the batch, up to the first at which the table must stop.
+fn admit_all(
+    layout: &mut Layout,
+    records: Vec<(usize, Record)>,
+) -> Vec<(usize, Result<Arc<Row>, RecordError>)> {
+    let mut rows = Vec::with_capacity(records.len());
+    for (index, record) in records {
+        let row = layout.admit(record).map(Arc::new);
+        let is_last = row.as_ref().is_err_and(|error| layout.must_stop(error));
+        rows.push((index, row));
+        if is_last {
+            break;
+        }
+    }
+    rows
+}
+
 fn open(ctx: SinkContext) -> SinkFuture {
     Box::pin(async move { Ok(Box::new(TableSink::open(&ctx).await?) as Box<dyn Sink>) })
 }
@@ -155,7 +171,6 @@ impl TableSink {
         Ok(Self {
             origins,
             sources: Arc::clone(&ctx.tables),
-            has_transforms: !ctx.pipe.steps.is_empty(),
             ..Self::new(ctx.worker.client.clone(), Arc::new(settings))
         })
     }
@@ -167,7 +182,6 @@ impl TableSink {
             settings,
             origins: Arc::default(),
             sources: Arc::default(),
-            has_transforms: false,
             tables,
             durable,
             has_open_batch: false,
@@ -192,12 +206,12 @@ impl TableSink {
         let table = match self.tables.entry(partition.topic.clone()) {
             Entry::Occupied(entry) => entry.into_mut(),
             Entry::Vacant(entry) => entry.insert(BufferedTable {
-                writer: TableWriter::open(&self.settings, partition.topic.as_str()).await?,
+                writer: TableWriter::open(&self.settings, &self.sources, partition.topic.as_str())
+                    .await?,
                 snapshot_gate: SnapshotGate::default(),
                 partitions: BTreeMap::new(),
                 partition_count,
                 since: None,
-                is_compaction_postponed: false,
                 wait: None,
             }),
         };
@@ -205,6 +219,7 @@ impl TableSink {
         let buffer = table.writer.new_buffer(partition.partition.get(), identity, note).await?;
         table.partitions.insert(partition.clone(), buffer);
         table.partition_count = partition_count;
+        table.writer.has_total_order = self.is_ordered || partition_count == 1;
         Ok(())
     }
 
@@ -242,14 +257,25 @@ impl TableSink {
 
     async fn buffer(&mut self, batch: &Batch) -> Result<WriteOutcome, PipeError> {
         self.detect_recreated_topic(batch).await?;
-        Box::pin(self.replace_outdated_columns(batch)).await?;
-        let is_full = self.is_full();
         let unassigned = || {
             PipeError::unavailable(format!(
                 "partition {} is not assigned to this sink",
                 batch.partition
             ))
         };
+        let table = self.tables.get_mut(&batch.partition.topic).ok_or_else(unassigned)?;
+        let buffer = table.partitions.get_mut(&batch.partition).ok_or_else(unassigned)?;
+        if std::mem::take(&mut buffer.must_rewind) {
+            self.durable.remove(&batch.partition);
+            let rewind = Some(Offset::new(buffer.next));
+            return Ok(WriteOutcome { rewind, ..WriteOutcome::default() });
+        }
+        if let Some(first) = batch.items.first() {
+            table.writer.check(SnapshotMark::of(&first.headers).id).await?;
+        }
+        Box::pin(self.follow_migrations(batch)).await?;
+
+        let is_full = self.is_full();
         let table = self.tables.get_mut(&batch.partition.topic).ok_or_else(unassigned)?;
         let mut waiting = None;
         if self.settings.rules.mode == Mode::Upsert && table.partition_count > 1 && !self.is_ordered
@@ -261,13 +287,8 @@ impl TableSink {
                 gate.first_waiting(&self.client, &self.settings.group, batch, buffered).await;
             waiting = found?;
         }
-        let layout = table.writer.layout().await?;
+        let mut layout = table.writer.layout().await?;
         let buffer = table.partitions.get_mut(&batch.partition).ok_or_else(unassigned)?;
-        if std::mem::take(&mut buffer.must_rewind) {
-            self.durable.remove(&batch.partition);
-            let rewind = Some(Offset::new(buffer.next));
-            return Ok(WriteOutcome { rewind, ..WriteOutcome::default() });
-        }
         if let (Some(wait), Some(first)) = (&mut table.wait, batch.items.first()) {
             if first.timestamp_ms <= wait.time_ms {
                 wait.since = self.settings.env.clock.monotonic();
@@ -305,31 +326,33 @@ impl TableSink {
         }
 
         let is_small = records.len() <= INLINE_RECORDS_MAX;
-        let admit = move || {
-            let rows = records.into_iter().map(|(at, it)| (at, layout.admit(it).map(Arc::new)));
-            (rows.collect::<Vec<_>>(), layout)
-        };
+        let admit = move || (admit_all(&mut layout, records), layout);
         let (rows, layout) = if is_small { admit() } else { self.settings.compute(admit).await? };
         let mut refused = Vec::new();
-        for (index, row) in rows {
-            match row {
-                Ok(row) => {
+        let reason = "other partitions have rows of the snapshot that this record ends";
+        let mut deferred = waiting.map(|index| (index, reason.to_owned()));
+        for (position, (index, row)) in rows.into_iter().enumerate() {
+            match (row, batch.items.get(index)) {
+                (Ok(row), _) => {
                     buffer.bytes += row.bytes();
                     buffer.rows.push(row);
                 }
-                Err(error) => refused.push((index, error.to_string())),
+                (Err(error), Some(item)) if layout.must_stop(&error) => {
+                    if position == 0 && !item.is_redriven {
+                        let at = format!("offset {} of {}", item.offset, batch.partition);
+                        return Err(PipeError::data(format!("cannot store {at}: {error}")));
+                    }
+                    // The earlier records are written, and this one then starts a batch.
+                    next = item.offset;
+                    deferred = Some((index, error.to_string()));
+                }
+                (Err(error), _) => refused.push((index, error.to_string())),
             }
         }
-        if let Some(column) = layout.column_without_unit() {
-            table.writer.defects.column_without_unit = Some(column.to_owned());
-        }
-        table.writer.defects.note_batch(&batch.items, &refused);
-        table.writer.defects.note_numeric_times(&batch.items, &layout);
+        table.writer.units.clone_from(layout.units());
         (buffer.next, buffer.is_dirty) = (buffer.next.max(next), true);
         table.since.get_or_insert(self.settings.env.clock.monotonic());
         self.has_open_batch = true;
-        let reason = "other partitions have rows of the snapshot that this record ends";
-        let deferred = waiting.map(|index| (index, reason.to_owned()));
         Ok(WriteOutcome { refused, deferred, is_buffered: true, ..WriteOutcome::default() })
     }
 
@@ -368,12 +391,7 @@ impl TableSink {
                 buffer.drop_ready();
                 flushed.push(partition.partition.get());
             }
-            // Compaction drops deleted rows, from which the rest of a key change may need values.
-            table.is_compaction_postponed = is_split && !table.is_compaction_postponed;
-            if !is_last
-                && !table.is_compaction_postponed
-                && let Err(reason) = table.writer.compact(&flushed).await
-            {
+            if !is_last && let Err(reason) = table.writer.compact(&flushed).await {
                 // Compaction is optional, and is retried after the next commit.
                 let reason = reason.to_string();
                 tracing::warn!(%topic, reason, "cannot compact the data files of a table");
@@ -411,6 +429,13 @@ impl Sink for TableSink {
         Box::pin(self.adopt_schema(topic, table))
     }
 
+    fn follow_rename<'a>(
+        &'a mut self,
+        topic: &'a TopicName,
+    ) -> BoxFuture<'a, Result<bool, PipeError>> {
+        Box::pin(self.follows_rename(topic))
+    }
+
     fn decoding(&self) -> Decoding {
         Decoding::Columns { is_copy: self.settings.rules.mode == Mode::Upsert }
     }
@@ -419,20 +444,19 @@ impl Sink for TableSink {
         Box::pin(async move {
             let mut warnings = Vec::new();
             let mut tables = TableStatuses::default();
-            for (topic, table) in &mut self.tables {
-                let defect = table.writer.review(topic.as_str(), &mut table.partitions).await?;
-                let outdated = match self.sources.known(topic.as_str()) {
-                    Some(source) if !self.has_transforms => {
-                        table.review_columns(&self.settings, topic, &source.captured).await?
-                    }
-                    _ => None,
-                };
-                let defect = defect.map(|warning| (TableState::Failed, warning));
-                for (state, warning) in defect.into_iter().chain(outdated) {
-                    tables.raise(topic.as_str(), state, &warning);
-                    warnings.push(warning);
+            for (topic, table) in self.tables.iter_mut().filter(|(_, it)| !it.partitions.is_empty())
+            {
+                let mut findings =
+                    Vec::from_iter(table.writer.review(&mut table.partitions).await?);
+                if let Some(input) = self.sources.known(topic.as_str()) {
+                    let source = &input.captured;
+                    findings.extend(table.review_columns(&self.settings, topic, source).await?);
+                    Box::pin(table.empty_if_renamed(&self.sources, source)).await?;
                 }
-                warnings.extend(table.writer.defects.unit_warning(topic.as_str()));
+                for (state, reason) in findings {
+                    tables.raise(topic.as_str(), state, &reason);
+                    warnings.push(reason);
+                }
             }
             let warning = (!warnings.is_empty()).then(|| warnings.join("; "));
 

@@ -3,6 +3,7 @@
 //! Records are buffered to avoid small files. `commit_log` stores each partition's offset in one
 //! object with its files.
 
+mod column_log;
 mod commit_log;
 mod file_format;
 
@@ -17,13 +18,12 @@ use keld_pipes::{Kind, Setting, SettingType};
 use keld_tables::Record;
 use keld_types::{Offset, TopicPartition};
 
+use self::column_log::ColumnLog;
 use self::commit_log::CommitLog;
 use self::file_format::FileLayout;
 use super::iceberg::cloud_store;
 use super::iceberg::storage::{self, Storage};
-use crate::connector_traits::{
-    Batch, Review, Sink, SinkContext, SinkFuture, SinkKind, WriteOutcome,
-};
+use crate::connector_traits::{Batch, Sink, SinkContext, SinkFuture, SinkKind, WriteOutcome};
 use crate::pipe_error::PipeError;
 use crate::schema_decoding::Decoding;
 use crate::sink_positions::{PartitionIdentity, position_note};
@@ -69,7 +69,7 @@ const KIND: Kind = Kind {
             name: "column.",
             default: None,
             form: SettingType::Text,
-            about: "the type of a Parquet column, such as sink.column.total=decimal(10,2); by default inferred for each file",
+            about: "the type of a Parquet column, such as sink.column.total=decimal(10,2); by default inferred, and widened when a value needs it",
         },
         storage::S3_ENDPOINT,
         storage::S3_REGION,
@@ -215,10 +215,22 @@ impl ObjectSink {
             let layout = Arc::clone(&self.layout);
             let topic = partition.topic.to_string();
             let token = env.random.next_u64();
-            let files = env.block("encode files", move || layout.files(&topic, records, token));
-            let files = files
+            let column_log = match layout.has_columns() {
+                true => Some(ColumnLog::read(&self.store, &topic).await?),
+                false => None,
+            };
+            let mut columns = column_log.as_ref().map(|it| it.columns.clone()).unwrap_or_default();
+            let encode =
+                move || layout.files(&topic, records, token, &mut columns).map(|it| (it, columns));
+            let (files, columns) = env
+                .block("encode files", encode)
                 .await
                 .ok_or_else(|| PipeError::unavailable("internal error while encoding a file"))??;
+            if let Some(column_log) = column_log
+                && !column_log.advance(&columns).await?
+            {
+                continue;
+            }
             if log
                 .append(
                     &head,
@@ -278,11 +290,6 @@ impl Sink for ObjectSink {
 
     fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<WriteOutcome, PipeError>> {
         Box::pin(self.buffer(batch))
-    }
-
-    fn review(&mut self) -> BoxFuture<'_, Result<Review, PipeError>> {
-        let review = Review { warning: self.layout.warning.get().cloned(), ..Review::default() };
-        Box::pin(std::future::ready(Ok(review)))
     }
 
     fn settle(

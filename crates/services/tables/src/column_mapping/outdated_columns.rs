@@ -8,7 +8,6 @@ use std::sync::Arc;
 use keld_pipes::postgres::Column;
 
 use super::{Layout, is_time};
-use crate::copy_defects::CopyDefects;
 use crate::error::TableError;
 use crate::iceberg_schema::{ColumnType, Field, Schema, is_free};
 use crate::row_stages::Record;
@@ -55,8 +54,7 @@ impl Layout {
 
     /// Whether the table has yet to begin the source's repeated snapshot `id`.
     pub fn precedes_snapshot(&self, id: i64) -> bool {
-        let stored = self.table.property(SOURCE_SNAPSHOT).and_then(SourceSnapshot::parse);
-        stored.unwrap_or_default().id < id
+        self.table.source_snapshot() < id
     }
 
     /// The commit that replaces the outdated columns by empty ones for the fields of the change event
@@ -81,36 +79,35 @@ impl Layout {
         change.spec = self.table.migrated_spec(&change.spec, &change.schema);
         let begun = SourceSnapshot::begin(snapshot).to_string();
         change.properties.insert(SOURCE_SNAPSHOT.to_owned(), begun);
-        change.properties.extend(CopyDefects::of(&self.table, snapshot).property(&self.table));
         Ok(Some(change))
     }
 
     /// The table's schema, in which the names of the outdated columns are free.
+    fn without_outdated_columns(&self, source: MigratedSource<'_>) -> Schema {
+        let mut schema = self.table.schema().clone();
+        schema.fields.retain_mut(|field| !self.is_outdated(field, source) || self.retire(field));
+        schema
+    }
+
+    /// Frees the name of a column that is to be removed. Returns whether it must stay in the schema.
     ///
     /// The source of a partition field is only renamed: readers and position deletes need its type
     /// for the files of earlier specs.
-    fn without_outdated_columns(&self, source: MigratedSource<'_>) -> Schema {
-        let partition_names = self.table.partition_names();
-        let mut schema = self.table.schema().clone();
-        schema.fields.retain_mut(|field| {
-            // No new column may have the name of an identity partition field.
-            if !self.is_outdated(field, source)
-                || partition_names.contains(&field.name.to_lowercase())
-            {
-                return true;
-            }
-            if !self.is_partition_source(field) {
-                return false;
-            }
+    pub(super) fn retire(&self, field: &mut Field) -> bool {
+        // No new column may have the name of an identity partition field.
+        if self.table.partition_names().contains(&field.name.to_lowercase()) {
+            return true;
+        }
+        if !self.is_partition_source(field) {
+            return false;
+        }
 
-            field.name = format!("_replaced_{}_{}", field.id, field.name);
-            while !is_free(self.columns(), &field.name) {
-                field.name.push('_');
-            }
-            field.is_required = false;
-            true
-        });
-        schema
+        field.name = format!("_replaced_{}_{}", field.id, field.name);
+        while !is_free(self.columns(), &field.name) {
+            field.name.push('_');
+        }
+        field.is_required = false;
+        true
     }
 
     fn is_outdated(&self, field: &Field, source: MigratedSource<'_>) -> bool {

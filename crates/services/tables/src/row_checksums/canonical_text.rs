@@ -39,7 +39,11 @@ pub(super) fn of_source(value: &Value, of: Type, kind: &ColumnType) -> Option<St
     let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     Some(match (kind, value) {
         (_, Value::Null) | (ColumnType::Boolean, Value::Bool(_)) => text,
-        (ColumnType::String, _) => format!("{text:?}"),
+        (ColumnType::String, _) => {
+            let is_time = is_spelled_time(of, kind);
+            let time = is_time.then(|| of_source(value, of, &ColumnType::Timestamp)).flatten();
+            time.unwrap_or_else(|| format!("{text:?}"))
+        }
         (ColumnType::Int | ColumnType::Long | ColumnType::Decimal(..), _) => number(&text)?,
         (ColumnType::Float, _) => f64::from(text.parse::<f32>().ok()?).to_string(),
         (ColumnType::Double, _) => text.parse::<f64>().ok()?.to_string(),
@@ -64,7 +68,8 @@ pub(super) fn of_source(value: &Value, of: Type, kind: &ColumnType) -> Option<St
             _,
         ) => {
             let unit = unit_us(of).filter(|_| (of.id == TIME) == (*kind == ColumnType::Time))?;
-            (i128::from(value.as_i64()?) * unit).to_string()
+            let us = i128::from(value.as_i64()?) * unit;
+            if *kind == ColumnType::Date { us } else { finite(us) }.to_string()
         }
         _ => return None,
     })
@@ -105,7 +110,7 @@ pub(super) fn of_stored(datum: &Datum, kind: &ColumnType) -> Option<String> {
         (Datum::Boolean(value), _) => value.to_string(),
         (Datum::Long(value), ColumnType::Int | ColumnType::Long) => number(&value.to_string())?,
         (Datum::Long(days), ColumnType::Date) => (i128::from(*days) * DAY_US).to_string(),
-        (Datum::Long(us), _) => us.to_string(),
+        (Datum::Long(us), _) => finite((*us).into()).to_string(),
         (Datum::Double(value), _) => value.to_string(),
         (Datum::Decimal(unscaled), ColumnType::Decimal(_, scale)) => {
             number(&format!("{unscaled}e-{scale}"))?
@@ -125,6 +130,16 @@ pub(super) fn of_stored(datum: &Datum, kind: &ColumnType) -> Option<String> {
         }
         _ => return None,
     })
+}
+
+/// Whether a text column has the values of a source column of the type `of` in ISO 8601.
+pub(super) fn is_spelled_time(of: Type, kind: &ColumnType) -> bool {
+    *kind == ColumnType::String && matches!(of.id, DATE | TIMESTAMP)
+}
+
+/// Gives each infinite timestamp one count, whatever its unit was.
+fn finite(us: i128) -> i128 {
+    us.clamp((-i64::MAX).into(), i64::MAX.into())
 }
 
 fn list(items: impl Iterator<Item = Option<String>>) -> Option<String> {
@@ -152,6 +167,9 @@ fn number(text: &str) -> Option<String> {
 
 /// Parses ISO 8601. `jiff::Timestamp` ends before the last day of 9999, and needs a zone.
 fn microseconds(text: &str) -> Option<i128> {
+    if let Some(sign @ ("" | "-")) = text.strip_suffix("infinity") {
+        return Some(finite(if sign.is_empty() { i128::MAX } else { i128::MIN }));
+    }
     let civil = || {
         let time: DateTime = text.trim_end_matches('Z').parse().ok()?;
         Some(time.duration_since(DateTime::constant(1970, 1, 1, 0, 0, 0, 0)).as_nanos())

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use serde_json::{Map, Value, json};
 
 use super::metadata::{Metadata, MetadataLogEntry, Snapshot};
+use super::rollback::Rollback;
 use super::snapshot_expiry::REPLACED;
 use super::{MANIFEST_PREFIX, Table};
 use crate::data_file::{Content, DataFile, relative_path};
@@ -17,6 +18,7 @@ use crate::error::TableError;
 use crate::iceberg_schema::Schema;
 use crate::manifest::{self, Manifest, ManifestDraft, SnapshotNumbers};
 use crate::partition::PartitionSpec;
+use crate::source_snapshot::SOURCE_SNAPSHOT;
 
 /// A commit adds its files to an existing Keld-written manifest only while that manifest has fewer
 /// entries than this.
@@ -71,8 +73,9 @@ pub struct CommitContext {
     pub now_ms: i64,
     /// Random bits for the snapshot id and, in the first commit, the table UUID.
     pub random: u128,
-    /// How long a snapshot is retained after a newer one has replaced it, in milliseconds.
-    pub history_ms: i64,
+    /// How long a snapshot is retained after a newer one has replaced it, in milliseconds, if the
+    /// user has chosen that.
+    pub history_ms: Option<i64>,
 }
 
 /// A prepared commit. The caller writes `files`, and then publishes `table`.
@@ -125,6 +128,12 @@ impl TableChange {
         })
     }
 
+    /// Removes all rows. `base` must have all its manifests.
+    pub fn truncate(&mut self) {
+        self.removed.extend(self.base.all_files().map(|file| file.path.clone()));
+        self.isolation = Isolation::SameSnapshot;
+    }
+
     /// Extends this change with `later`, which is based on its result. Returns the new files of this
     /// change that `later` removes, to which no version of the table will refer.
     pub fn absorb(&mut self, mut later: Self) -> Vec<DataFile> {
@@ -158,10 +167,8 @@ impl TableChange {
             }
             Isolation::SameSnapshot => table.list_path() == base.list_path(),
         };
-        // This commit would hide a rollback that its author has not stored as a defect.
-        let hides_rollback = table.is_rolled_back() && !base.is_rolled_back();
         !is_isolated
-            || hides_rollback
+            || table.rollback != base.rollback
             || !table.is_same_table(base)
             || table.schema != base.schema
             || table.default_spec_id() != base.default_spec_id()
@@ -191,7 +198,8 @@ impl Table {
             let metadata_file = format!("{}/{}", self.location, Self::path_of(version));
             document.metadata_log.push(MetadataLogEntry { timestamp_ms, metadata_file });
         }
-        if *schema != self.schema {
+        // After a rollback, `self.schema` may differ from the stored one.
+        if *schema != self.schema || matches!(self.rollback, Rollback::Restored(_)) {
             document.set_schema(&self.schema, schema);
             document.migrate_sort_order(&self.schema, schema);
         }
@@ -213,6 +221,12 @@ impl Table {
         if change.conflicts_with(self) {
             return Err(CommitError::Conflict);
         }
+        // Any other commit would hide that rows are missing.
+        if self.rollback == Rollback::Unknown && !change.properties.contains_key(SOURCE_SNAPSHOT) {
+            let reason = format!("{} was rolled back to unknown offsets", self.location);
+            return Err(TableError::Unsupported(reason).into());
+        }
+
         let mut table = self.successor(&change.schema, context);
         table.document.set_spec(&change.spec);
         let numbers = SnapshotNumbers {
@@ -223,7 +237,8 @@ impl Table {
         let SnapshotNumbers { id, sequence } = numbers;
         let Manifests { all, new: mut files, replaced } = table.next_manifests(change, numbers)?;
         let list_path = format!("{}/metadata/{id}-list.avro", self.location);
-        let list = manifest::write_list(&all, numbers).map_err(|it| self.corrupt(it))?;
+        let state = table.note_commit(numbers, &change.properties);
+        let list = manifest::write_list(&all, numbers, &state).map_err(|it| self.corrupt(it))?;
         files.push((list_path.clone(), list));
         table.manifests = all;
 
@@ -239,12 +254,11 @@ impl Table {
             other: Map::new(),
         };
         table.document.add_snapshot(snapshot);
-        table.document.properties.extend(change.properties.clone());
         let expired = table.expire(now_ms, context.history_ms);
         Ok(Commit { files, expired, table })
     }
 
-    fn corrupt(&self, reason: String) -> TableError {
+    pub(super) fn corrupt(&self, reason: String) -> TableError {
         TableError::Corrupt(format!("{}: {reason}", self.location))
     }
 

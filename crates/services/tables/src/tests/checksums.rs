@@ -12,7 +12,7 @@ fn a_time_that_the_writer_reads_in_another_unit_is_a_difference() {
     let timestamp = Type { id: 1114, modifier: 3 };
     let row = json!({ "at": 86_400_000 });
 
-    for (writers_type, is_equal) in [("time(ms)", true), ("time(us)", false), ("time", false)] {
+    for (writers_type, is_equal) in [("time(ms)", true), ("time(us)", false), ("time(s)", false)] {
         let declared =
             [("at".to_owned(), parse_column_setting(writers_type).expect("a type"))].into();
         let mut copy = MemoryTable::new(ColumnRules { declared, ..rules(Mode::Upsert) });

@@ -10,7 +10,7 @@ use crate::{
     ColumnRules, Mode, Record, RecordError, TimeTransform, parse_column_setting, write_data_files,
 };
 
-fn declaring(columns: &[(&str, &str)]) -> ColumnRules {
+pub(super) fn declaring(columns: &[(&str, &str)]) -> ColumnRules {
     let types = columns
         .iter()
         .map(|(name, kind)| ((*name).into(), parse_column_setting(kind).expect("a type")));
@@ -44,31 +44,20 @@ fn values_are_stored_unchanged() {
     assert_eq!(table.rows(), [expected]);
     let types = ["wei", "price", "blob", "_partition"].map(|name| table.column_type(name));
     assert_eq!(types, ["decimal(38, 0)", "decimal(12, 2)", "binary", ""]);
-    let errors = table.append(&[r#"{"cents":1.001}"#, r#"{"lat":"north"}"#, r#"{"at":"soon"}"#]);
+    let errors = table.append(&[r#"{"cents":1.001}"#, r#"{"raw":1}"#]);
     let field = |error: &RecordError| error.to_string().split('`').nth(1).map(str::to_owned);
-    assert_eq!(errors.iter().filter_map(field).collect::<Vec<_>>(), ["cents", "lat", "at"]);
+    assert_eq!(errors.iter().filter_map(field).collect::<Vec<_>>(), ["cents", "raw"]);
     assert_eq!(table.rows().len(), 1);
 }
 
 #[test]
-fn the_unit_of_a_numeric_time_is_declared_or_inferred() {
-    let mut table = MemoryTable::new(declaring(&[("any", "time"), ("ms", "time(ms)")]));
+fn the_unit_of_a_numeric_time_comes_from_the_setting() {
+    let mut table = MemoryTable::new(declaring(&[("ms", "time(ms)")]));
     let avro = r#"{"type":"record","name":"a","fields":[{"name":"ms","type":"long"}]}"#;
     let schema = Schema::parse(Format::Avro, avro, &[]).expect("a schema");
     let types = schema.types(&[]);
     assert_eq!(table.write([Record { types, ..record(r#"{"ms":86400000}"#) }]), []);
-    let mut expected = vec![json!({ "ms": 86_400_000_000_i64 })];
-    for (number, us) in [
-        (253_402_300_799_i64, 253_402_300_799_000_000_i64),
-        (253_402_214_400_000, 253_402_214_400_000_000),
-        (253_402_300_799_999_999, 253_402_300_799_999_999),
-        (-62_135_596_800_000, -62_135_596_800_000_000),
-        (253_000_000_000_000, 253_000_000_000_000),
-    ] {
-        assert_eq!(table.append(&[&json!({ "any": number }).to_string()]), []);
-        expected.push(json!({ "any": us }));
-    }
-    assert_eq!(table.rows(), expected);
+    assert_eq!(table.rows(), [json!({ "ms": 86_400_000_000_i64 })]);
 }
 
 #[test]
@@ -142,6 +131,7 @@ fn columns_are_widened_without_changing_a_value() {
     large.append(&[r#"{"price":10,"mixed":1}"#, r#"{"mixed":"one"}"#]);
     let errors = large.append(&[r#"{"price":19.99}"#]);
     assert!(errors[0].to_string().contains("raise sink.rewrite.bytes"), "{errors:?}");
+    assert!(large.layout().must_stop(&errors[0]));
     large.rules = Arc::new(ColumnRules { keeps_mismatches: true, ..(*large.rules).clone() });
     assert_eq!(large.append(&[r#"{"price":19.99}"#]), []);
     let expected = [
@@ -209,7 +199,7 @@ fn each_partition_gets_a_file_whose_bounds_cover_its_values() {
         json!({ "at": "2025-06-25T00:00:00Z" }),
         json!({}),
     ];
-    let layout = table.layout();
+    let mut layout = table.layout();
     let row = |(offset, value): (i64, &Value)| {
         Arc::new(layout.admit(Record { offset, ..record(&value.to_string()) }).expect("a row"))
             .into()

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 
 use super::{LOCATION, MemoryTable, record, rules};
-use crate::{CommitError, CopyDefects, Evolution, Layout, Mode, Record, Table, TableChange};
+use crate::{CommitError, Evolution, Layout, Mode, Record, Table, TableChange};
 
 #[test]
 fn compaction_and_expiry_keep_every_row() {
@@ -28,7 +28,7 @@ fn compaction_and_expiry_keep_every_row() {
         }
     }
     assert_eq!(table.rows(), expected);
-    assert_eq!(table.table.property("next"), Some("80"));
+    assert_eq!(table.table.property("keld.p.0"), Some("id 80"));
     assert!(table.table.data_files().count() < 10, "small files stayed");
     let names: Vec<&str> = table.table.schema().fields.iter().map(|it| &*it.name).collect();
     assert_eq!(names[5..], ["a", "b"]);
@@ -74,7 +74,7 @@ fn a_commit_keeps_the_metadata_that_other_engines_wrote() {
 fn concurrent_writers_cannot_reuse_a_column_id() {
     let mut table = MemoryTable::new(rules(Mode::Append));
     table.append(&[r#"{"a":1}"#]);
-    let layout = table.layout();
+    let mut layout = table.layout();
     let rows = [Arc::new(layout.admit(record(r#"{"c":""}"#)).expect("a row")).into()];
     let Evolution::Extended(schema) = layout.evolve(&rows) else { panic!("no rewrite") };
     let change = layout.change(schema).expect("a change");
@@ -134,32 +134,6 @@ fn expiry_keeps_the_files_that_a_rollback_made_live_again() {
     }
     assert!(!table.table.includes(&base), "the old snapshots have expired");
     assert_eq!(table.rows().len(), 21);
-}
-
-#[test]
-fn a_rollback_is_a_defect_until_the_source_is_read_again() {
-    let mut table = MemoryTable::new(rules(Mode::Append));
-    table.append(&["{}"]);
-    let base = Arc::clone(&table.table);
-    table.append(&["{}"]);
-    assert_eq!(CopyDefects::of(&table.table, 0).property(&table.table), None);
-    let prepared = TableChange::new(&table.table).expect("a change");
-
-    let document =
-        |table: &Table| serde_json::from_slice::<Value>(&table.metadata()).expect("JSON");
-    let mut rolled_back = document(&table.table);
-    rolled_back["current-snapshot-id"] = document(&base)["current-snapshot-id"].clone();
-    table.files.insert(format!("{LOCATION}/{}", Table::path_of(3)), rolled_back.to_string().into());
-    table.table = Arc::new(table.load(LOCATION, 3));
-    let rebased = table.table.next(&prepared, table.context());
-    assert_eq!(rebased.err(), Some(CommitError::Conflict), "it would hide the rollback");
-
-    for (snapshot, is_rolled_back) in [(0, true), (7, false)] {
-        let mut change = TableChange::new(&table.table).expect("a change");
-        change.properties.extend(CopyDefects::of(&table.table, snapshot).property(&table.table));
-        table.commit(&change);
-        assert_eq!(CopyDefects::of(&table.table, 0).is_rolled_back, is_rolled_back);
-    }
 }
 
 #[test]

@@ -145,8 +145,8 @@ fn a_snapshot_replaces_rows_whose_offsets_a_failover_has_reused() {
 }
 
 #[test]
-fn key_changes_keep_unchanged_values_wherever_a_commit_falls() {
-    for seed in 0..2 {
+fn a_key_change_keeps_unchanged_values_or_is_known_to_lack_them() {
+    for seed in 0..6 {
         let (mut random, mut source) = (random(seed), Source::default());
         let mut table = MemoryTable::new(rules(Mode::Upsert));
         for _ in 0..8 {
@@ -155,6 +155,10 @@ fn key_changes_keep_unchanged_values_wherever_a_commit_falls() {
             let rest = records.split_off(random(records.len() as u64) as usize);
             assert_eq!((table.write(records), table.write(rest)), (vec![], vec![]));
             table.compact();
+            if std::mem::take(&mut table.is_incomplete) {
+                source.repeat_snapshot();
+                assert_eq!(table.write(std::mem::take(&mut source.topic)), []);
+            }
             source.assert_equal(&table, seed);
         }
     }
@@ -181,6 +185,7 @@ fn committable_rows_keep_unchanged_values_however_far_a_partition_lags() {
             assert_eq!(table.write(ready), []);
             table.compact();
         }
+        assert!(!table.is_incomplete, "seed {seed}");
         source.assert_equal(&table, seed);
     }
 }
@@ -217,7 +222,7 @@ fn invalid_change_records_are_rejected_and_unavailable_values_are_marked() {
         keyed("a", r#"{"op":"m","after":null}"#),
         keyed("a", r#"{"op":"u","after":null}"#),
         record(r#"{"n":1}"#),
-        record(r#"{"op":"d","before":{"n":1}}"#),
+        record(r#"{"op":"d","before":null}"#),
         record(r#"{"op":"c","after":{"n":1}}"#),
         keyed(r#"{"b":1, "a":2}"#, r#"{"n":2}"#),
     ]);
@@ -294,7 +299,7 @@ fn typed_insert(id: u64, type_id: u32, at: Value) -> Record {
 }
 
 #[test]
-fn a_date_column_widens_to_a_timestamp_but_not_to_text() {
+fn a_date_column_widens_to_a_timestamp_and_then_to_text() {
     let mut table = MemoryTable::new(rules(Mode::Upsert));
     assert!(table.write([typed_insert(1, DATE, json!(1))]).is_empty());
 
@@ -304,8 +309,10 @@ fn a_date_column_widens_to_a_timestamp_but_not_to_text() {
     let times: Vec<Value> = table.rows().iter().map(|row| row["at"].clone()).collect();
     assert_eq!(times, [86_400_000_000_i64, 172_800_000_000, 5]);
 
-    let errors = table.write([typed_insert(4, TEXT, json!("soon"))]);
-    assert!(errors[0].to_string().contains("or resync"), "{errors:?}");
+    let rows = [typed_insert(3, TEXT, json!("soon")), typed_insert(4, DATE, json!(3))];
+    assert_eq!(table.write(rows), []);
+    let texts: Vec<Value> = table.rows().iter().map(|row| row["at"].clone()).collect();
+    assert_eq!(texts, ["1970-01-02T00:00:00", "1970-01-03T00:00:00", "soon", "1970-01-04"]);
 }
 
 #[test]

@@ -8,6 +8,8 @@ mod doc_examples;
 mod file_to_file;
 mod grpc;
 mod hidden_fields;
+mod iceberg_columns;
+mod iceberg_copies;
 mod iceberg_engines;
 mod iceberg_sink;
 mod input_gaps;

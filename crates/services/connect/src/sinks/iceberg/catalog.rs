@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use keld_tables::{Commit, CommitContext, CommitError, ManifestScope, Mode, Table, TableChange};
+use keld_tables::{
+    Commit, CommitContext, CommitError, ManifestScope, Mode, Table, TableChange, relative_path,
+};
 
 use super::directory_commit;
 use super::rest_catalog::RestTable;
@@ -39,26 +41,8 @@ impl Catalog {
         topic: &str,
         creates: bool,
     ) -> Result<Self, PipeError> {
-        let mut rest = settings.catalog.as_ref().map(|catalog| RestTable::new(catalog, topic));
-        let store = match &mut rest {
-            Some(rest) => {
-                let table = match creates {
-                    true => rest.load_or_create(settings, topic).await?,
-                    false => rest.current().await?,
-                };
-                let store =
-                    settings.storage.open_with(table.location(), rest.credentials.clone()).await?;
-                rest.catch_up(&table, &store, &settings.offset_prefix).await?;
-                store
-            }
-            None => {
-                settings
-                    .storage
-                    .open(&settings.storage.location_of(topic).unwrap_or_default())
-                    .await?
-            }
-        };
-        Ok(Self { settings: Arc::clone(settings), store, rest, cached: None, staged: None })
+        let (catalog, table) = Self::connect(settings, topic, creates).await?;
+        catalog.catch_up(table, topic).await
     }
 
     /// Opens a topic's table without committing anything to the catalog.
@@ -66,14 +50,51 @@ impl Catalog {
         settings: &Arc<Settings>,
         topic: &str,
     ) -> Result<Self, PipeError> {
-        let Some(catalog) = &settings.catalog else {
-            return Self::open(settings, topic, false).await;
+        Ok(Self::connect(settings, topic, false).await?.0)
+    }
+
+    /// Opens the table's store. Also returns the REST catalog's version of the table.
+    async fn connect(
+        settings: &Arc<Settings>,
+        topic: &str,
+        creates: bool,
+    ) -> Result<(Self, Option<Table>), PipeError> {
+        let storage = &settings.storage;
+        let new = |store, rest| Self {
+            settings: Arc::clone(settings),
+            store,
+            rest,
+            cached: None,
+            staged: None,
         };
+        let Some(catalog) = &settings.catalog else {
+            let store = storage.open(&storage.location_of(topic).unwrap_or_default()).await?;
+            return Ok((new(store, None), None));
+        };
+
         let mut rest = RestTable::new(catalog, topic);
-        let table = rest.current().await?;
-        let store = settings.storage.open_with(table.location(), rest.credentials.clone()).await?;
-        let settings = Arc::clone(settings);
-        Ok(Self { settings, store, rest: Some(rest), cached: None, staged: None })
+        let table = if creates {
+            rest.load_or_create(settings, &catalog.names, topic).await?
+        } else if let Some(table) = rest.find(&catalog.names, topic).await? {
+            table
+        } else {
+            rest.current().await?
+        };
+        let store = storage.open_with(table.location(), rest.credentials.clone()).await?;
+        Ok((new(store, Some(rest)), Some(table)))
+    }
+
+    /// Gives the REST catalog the versions that the pipe has committed without it. A location that
+    /// the catalog chose has none, and its store may not allow listings.
+    async fn catch_up(mut self, table: Option<Table>, topic: &str) -> Result<Self, PipeError> {
+        let own = self.settings.storage.location_of(topic).unwrap_or_default();
+        if let Some((rest, table)) = self.rest.as_mut().zip(table)
+            && !own.is_empty()
+            && relative_path(&own, &format!("{}/.", table.location())) == Some(".")
+        {
+            rest.catch_up(&table, &self.store, &self.settings.offset_prefix).await?;
+        }
+        Ok(self)
     }
 
     pub(super) fn evict(&mut self) {
@@ -150,6 +171,10 @@ impl Catalog {
         {
             let list = self.store.get(path).await?;
             table.load_manifest_list(&list)?;
+        }
+        if let Some(path) = table.rollback_list() {
+            let list = self.store.get(path).await?;
+            table.follow_rollback(&list)?;
         }
         for path in table.select_manifests(scope, earlier) {
             let bytes = self.store.get(&path).await?;

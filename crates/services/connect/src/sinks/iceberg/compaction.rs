@@ -1,6 +1,7 @@
 //! Rewrites a table's files without changing its rows: to merge small files, to drop deleted rows,
 //! and to widen a column.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use keld_tables::{
@@ -10,6 +11,12 @@ use keld_tables::{
 
 use super::catalog::Catalog;
 use crate::pipe_error::PipeError;
+
+/// How often a rewrite of the whole table catches up with other writers before it tries to commit.
+const CATCH_UPS_MAX: usize = 20;
+
+/// The rewritten data files by their old path, each with the number of deleted rows that it lacks.
+type RewrittenFiles = BTreeMap<String, (usize, Vec<DataFile>)>;
 
 /// Rewrites the files of one table.
 pub(super) struct Compactor<'a> {
@@ -84,45 +91,73 @@ impl Compactor<'_> {
     }
 
     /// Rewrites all data files of the Iceberg table with the new schema in `change`, to widen a
-    /// column. Gives up without an error if another writer has changed the table meanwhile.
+    /// column. Gives up without an error if another writer has changed the columns meanwhile.
     pub(super) async fn replace_columns(
         &mut self,
         mut change: TableChange,
     ) -> Result<(), PipeError> {
-        let table = self.catalog.current_with(ManifestScope::All).await?;
-        if table.schema() != change.base.schema() || table.list_path() != change.base.list_path() {
-            return Ok(());
-        }
-        self.load_deletes(&table).await?;
-        let files: Vec<DataFile> = table.data_files().cloned().collect();
-        tracing::info!(
-            table = table.location(),
-            files = files.len(),
-            "rewriting a table to widen a column"
-        );
-        (change.base, change.isolation) = (table, Isolation::SameSnapshot);
-        let mut result = self.rewrite_each(&files, &mut change).await?;
-        if let Err(TableError::Inexact(_)) = result {
+        tracing::info!(table = change.base.location(), "rewriting a table to widen a column");
+        let mut done = RewrittenFiles::new();
+        let mut result = self.rewrite_all(&mut change, &mut done).await;
+        if let Ok(Err(TableError::Inexact(_))) = result {
+            self.discard(std::mem::take(&mut done)).await;
             change.schema = change.schema.with_text_fallback(change.base.schema());
-            result = self.rewrite_each(&files, &mut change).await?;
+            result = self.rewrite_all(&mut change, &mut done).await;
         }
-        result?;
+        if !matches!(result, Ok(Ok(true))) {
+            self.discard(done).await;
+            return result?.map(drop).map_err(PipeError::from);
+        }
+
+        change.removed = done.keys().cloned().collect();
+        change.added = done.into_values().flat_map(|(_, files)| files).collect();
+        change.isolation = Isolation::SameSnapshot;
         self.commit(change).await
     }
 
-    async fn rewrite_each(
-        &self,
-        files: &[DataFile],
+    /// Rewrites the files that `done` lacks, and then those that other writers have added or deleted
+    /// rows from, so that a long rewrite is not lost to their commits. It moves `change` to the
+    /// version that `done` then covers. Returns false if that version has other columns.
+    async fn rewrite_all(
+        &mut self,
         change: &mut TableChange,
-    ) -> Result<Result<(), TableError>, PipeError> {
-        for file in files {
-            let result = self.rewrite(std::slice::from_ref(file), change).await;
-            if !matches!(result, Ok(Ok(()))) {
-                self.catalog.store.discard(&std::mem::take(&mut change.added)).await;
-                return result;
+        done: &mut RewrittenFiles,
+    ) -> Result<Result<bool, TableError>, PipeError> {
+        for pass in 0..CATCH_UPS_MAX {
+            let table = self.catalog.current_with(ManifestScope::All).await?;
+            if table.schema() != change.base.schema() {
+                return Ok(Ok(false));
+            }
+            if pass > 0 && table.list_path() == change.base.list_path() {
+                break;
+            }
+            self.load_deletes(&table).await?;
+            change.base = Arc::clone(&table);
+
+            let deleted = table.data_files().map(|it| (&it.path, self.index.deleted(it).len()));
+            let deleted: BTreeMap<&String, usize> = deleted.collect();
+            let outdated = done.extract_if(.., |path, (count, _)| deleted.get(path) != Some(count));
+            let outdated: RewrittenFiles = outdated.collect();
+            self.discard(outdated).await;
+
+            for file in table.data_files() {
+                if done.contains_key(&file.path) {
+                    continue;
+                }
+                if let Err(error) = self.rewrite(std::slice::from_ref(file), change).await? {
+                    return Ok(Err(error));
+                }
+                let count = deleted.get(&file.path).copied().unwrap_or_default();
+                done.insert(file.path.clone(), (count, std::mem::take(&mut change.added)));
             }
         }
-        Ok(Ok(()))
+        Ok(Ok(true))
+    }
+
+    async fn discard(&self, rewritten: RewrittenFiles) {
+        for (_, files) in rewritten.into_values() {
+            self.catalog.store.discard(&files).await;
+        }
     }
 
     /// Merges the data `files` into one new file, and records the replacement in `change`. The

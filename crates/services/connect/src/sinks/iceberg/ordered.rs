@@ -55,7 +55,10 @@ impl OrderedTables {
         for batch in by_partition(batch) {
             let topic = &batch.partition.topic;
             let outcome = self.sink.buffer(&batch).await.map_err(|it| WriteError::of(topic, it))?;
-            if let Some((index, reason)) = outcome.refused.first() {
+            if outcome.rewind.is_some() {
+                return Err(PipeError::unavailable(RESTORED).into());
+            }
+            if let Some((index, reason)) = outcome.refused.first().or(outcome.deferred.as_ref()) {
                 return Err(WriteError::of(topic, rejection(topic, &batch.items[*index], reason)));
             }
         }
@@ -80,7 +83,8 @@ impl OrderedTables {
     /// because rows are parsed three times until it has created the columns. After a transform,
     /// their types may be inferred from the values, so that part stays as large as the others.
     fn part_bytes_max(&self) -> usize {
-        let is_copy = self.sink.settings.rules.mode == Mode::Upsert && !self.sink.has_transforms;
+        let is_copy =
+            self.sink.settings.rules.mode == Mode::Upsert && !self.sink.settings.has_transforms();
         let mut written = self.sink.tables.values().filter(|table| table.since.is_some());
         let is_new = written.any(|table| table.partitions.values().all(|it| it.stored == 0));
         if is_copy && is_new && !self.is_split {
@@ -114,6 +118,7 @@ impl OrderedTables {
                 .await
                 .map_err(|it| WriteError::of(topic, it))?;
             if table.partitions.values().any(|buffer| buffer.must_rewind) {
+                table.writer.check(0).await.map_err(|it| WriteError::of(topic, it))?;
                 return Err(PipeError::unavailable(RESTORED).into());
             }
 

@@ -10,6 +10,7 @@ use super::directory_commit;
 use super::rest_client::{RestClient, describe, response_error};
 use super::settings::{CatalogSettings, Settings};
 use super::storage::{CommitOutcome, TableStore};
+use super::table_names::{TableNames, topics_of};
 use super::vended_credentials::VendedCredentials;
 use crate::pipe_error::PipeError;
 
@@ -36,7 +37,7 @@ pub(super) fn stored_offset(property: &str) -> Option<(&str, i64)> {
 impl RestTable {
     pub(super) fn new(catalog: &CatalogSettings, topic: &str) -> Self {
         let (client, namespace) = (catalog.client.clone(), catalog.namespace.clone());
-        Self { client, namespace, name: catalog.table_name(topic), credentials: None }
+        Self { client, namespace, name: catalog.names.usual(topic), credentials: None }
     }
 
     fn full_name(&self) -> String {
@@ -93,19 +94,62 @@ impl RestTable {
         })
     }
 
-    /// Loads the table. If the catalog lacks it, registers the topic's table under `sink.location`,
-    /// or else creates one.
+    /// Chooses the name of the topic's table, and loads that table if it exists.
+    pub(super) async fn find(
+        &mut self,
+        names: &TableNames,
+        topic: &str,
+    ) -> Result<Option<Table>, PipeError> {
+        self.name = names.usual(topic);
+        let usual = self.load().await?;
+        let is_taken = usual.as_ref().is_some_and(|it| names.namesake(it, topic).is_some());
+        if names.is_fixed() || usual.is_some() && !is_taken {
+            return Ok(usual);
+        }
+
+        self.name = names.distinct(topic);
+        let distinct = self.load().await;
+        if is_taken {
+            return distinct;
+        }
+        // The topic keeps that table after its namesake's is dropped. The pipe may lack access to
+        // a name that it has never needed.
+        match distinct {
+            Ok(Some(table)) if topics_of(&table).any(|it| it == topic) => Ok(Some(table)),
+            Err(error) if error.is_transient() => Err(error),
+            _ => {
+                self.name = names.usual(topic);
+                Ok(None)
+            }
+        }
+    }
+
+    /// Loads the topic's table, and adds it to the catalog if that lacks it.
     pub(super) async fn load_or_create(
         &mut self,
         settings: &Settings,
+        names: &TableNames,
         topic: &str,
     ) -> Result<Table, PipeError> {
-        if let Some(table) = self.load().await? {
-            return Ok(table);
+        // A namesake may create the table with the usual name first.
+        for _ in 0..2 {
+            if let Some(table) = self.find(names, topic).await? {
+                return Ok(table);
+            }
+            let table = self.create(settings, topic).await?;
+            if names.namesake(&table, topic).is_none() {
+                return Ok(table);
+            }
         }
+        Err(PipeError::unavailable(format!("{} belongs to another topic", self.full_name())))
+    }
+
+    /// Registers the topic's table under `sink.location`, or else creates one.
+    async fn create(&mut self, settings: &Settings, topic: &str) -> Result<Table, PipeError> {
         let location = settings.storage.location_of(topic);
-        let mut request =
-            ("tables", settings.rules.mode.create_request(&self.name, location.as_deref()));
+        let owner = settings.topic_property(topic);
+        let body = settings.rules.mode.create_request(&self.name, location.as_deref(), owner);
+        let mut request = ("tables", body);
         if let Some(location) = location {
             let store = settings.storage.open(&location).await?;
             let existing = directory_commit::latest(&store).await?;

@@ -8,12 +8,15 @@ use keld_config::{SslOptions, StoreOptions};
 use keld_env::Env;
 use keld_pipes::{Kind, Options, Pipe, PipeDirection, Setting, SettingType};
 use keld_schemas::TypeTree;
-use keld_tables::{COLUMN_SETTING_SYNTAX, ColumnRules, Mode, TimeTransform, parse_column_setting};
+use keld_tables::{
+    COLUMN_SETTING_SYNTAX, ColumnRules, Mode, Table, TimeTransform, parse_column_setting,
+};
 use keld_types::GroupId;
 
 use super::cloud_store;
 use super::rest_client::RestClient;
 use super::storage::{self, Storage};
+use super::table_names::{TOPIC_PROPERTY, TableNames};
 use crate::pipe_context::group_id;
 use crate::pipe_error::PipeError;
 use crate::secret_sources::SecretSources;
@@ -65,7 +68,7 @@ pub(super) const KIND: Kind = Kind {
             name: "history.ms",
             default: Some("3600000"),
             form: SettingType::Number(60_000, i64::MAX as u64),
-            about: "how long replaced snapshots and files are kept for running queries, in milliseconds",
+            about: "how long replaced snapshots and files are kept for running queries, in milliseconds; unless it is set, a table of another engine keeps its own history, or 5 days",
         },
         Setting {
             name: "source.times",
@@ -107,13 +110,13 @@ pub(super) const KIND: Kind = Kind {
             name: "mismatch",
             default: Some("errors"),
             form: SettingType::Word(&["errors", "other"]),
-            about: "where a value goes that its column cannot store: its record to the dead-letter topic, or the value to the column _other",
+            about: "what happens to a value that its column cannot store: errors sends its record to the dead-letter topic, or stops an upsert table; other stores it in the column _other",
         },
         Setting {
             name: "rewrite.bytes",
-            default: Some("268435456"),
+            default: Some("1099511627776"),
             form: SettingType::Number(0, i64::MAX as u64),
-            about: "the size in bytes up to which a table is rewritten to widen a column, such as from long to double",
+            about: "the size in bytes up to which a table is rewritten to widen a column, such as from long to double; a larger table stops instead",
         },
         Setting {
             name: "index.bytes",
@@ -205,6 +208,7 @@ pub(super) const KIND: Kind = Kind {
 /// configure.
 pub(super) struct Settings {
     pub(super) env: Env,
+    pub(super) pipe: Pipe,
     /// The name prefix of the table properties that store this pipe's offsets.
     pub(super) offset_prefix: String,
     /// The pipe's consumer group.
@@ -213,7 +217,8 @@ pub(super) struct Settings {
     pub(super) interval: Duration,
     pub(super) file_bytes_max: i64,
     pub(super) index_bytes_max: usize,
-    pub(super) history_ms: i64,
+    /// The setting `sink.history.ms`, if the user has set it.
+    pub(super) history_ms: Option<i64>,
     pub(super) storage: Storage,
     pub(super) catalog: Option<CatalogSettings>,
 }
@@ -222,14 +227,10 @@ pub(super) struct Settings {
 pub(super) struct CatalogSettings {
     pub(super) client: RestClient,
     pub(super) namespace: Vec<String>,
-    table: String,
+    pub(super) names: TableNames,
 }
 
 impl CatalogSettings {
-    pub(super) fn table_name(&self, topic: &str) -> String {
-        self.table.replace("{topic}", &topic.replace(['.', '-'], "_"))
-    }
-
     async fn new(
         env: &Env,
         options: &Options,
@@ -244,18 +245,17 @@ impl CatalogSettings {
                 "sink.catalog.namespace or sink.catalog.table has an empty name",
             ));
         }
-        let catalog = Self { client: RestClient::new(env, options, tls).await?, namespace, table };
-        let mut names = BTreeMap::new();
-        for topic in topics {
-            let name = catalog.table_name(topic);
-            if let Some(other) = names.insert(name.clone(), topic).filter(|other| *other != topic) {
-                return Err(PipeError::config(format!(
-                    "topics {other} and {topic} would share the table {name}: use one pipe for \
-                     each, with its own sink.catalog.table"
-                )));
-            }
+        let names = TableNames(table);
+        if let [first, rest @ ..] = topics
+            && let Some(other) = rest.iter().find(|other| names.is_fixed() && *other != first)
+        {
+            return Err(PipeError::config(format!(
+                "topics {first} and {other} would share the table {}: put {{topic}} into \
+                 sink.catalog.table, or use one pipe for each",
+                names.0
+            )));
         }
-        Ok(catalog)
+        Ok(Self { client: RestClient::new(env, options, tls).await?, namespace, names })
     }
 }
 
@@ -303,13 +303,14 @@ impl Settings {
         let signed = |name: &str| i64::try_from(options.number(name)).unwrap_or(i64::MAX);
         Ok(Self {
             env: env.clone(),
+            pipe: pipe.clone(),
             offset_prefix: format!("keld.{}.", pipe.name),
             group: group_id(pipe),
             rules,
             interval: Duration::from_millis(options.number("interval.ms")),
             file_bytes_max: signed("file.bytes"),
             index_bytes_max: usize::try_from(options.number("index.bytes")).unwrap_or(usize::MAX),
-            history_ms: signed("history.ms"),
+            history_ms: pipe.settings.contains_key("sink.history.ms").then(|| signed("history.ms")),
             storage: Storage::new(env, folders, tls.clone(), options).await?,
             catalog: match has_catalog {
                 true => Some(CatalogSettings::new(env, options, tls, from).await?),
@@ -335,6 +336,25 @@ impl Settings {
             ..SslOptions::default()
         };
         Self::new(env, &AllowedDirectories::Any, tls, &pipe).await
+    }
+
+    /// Whether records may have other fields and types than their source table.
+    pub(super) fn has_transforms(&self) -> bool {
+        !self.pipe.steps.is_empty()
+    }
+
+    /// The table property that says that this pipe writes `topic`.
+    pub(super) fn topic_property(&self, topic: &str) -> (String, String) {
+        (format!("{}{TOPIC_PROPERTY}", self.offset_prefix), topic.to_owned())
+    }
+
+    /// Another topic that has `table`, so that `topic` must not be written to it.
+    pub(super) fn other_topic<'a>(&self, table: &'a Table, topic: &str) -> Option<&'a str> {
+        let names = &self.catalog.as_ref()?.names;
+        // The offsets of one pipe's topics would have the same properties.
+        let own = table.property(&self.topic_property(topic).0);
+        let own = own.filter(|other| *other != topic && self.pipe.consumes(other));
+        own.or_else(|| names.namesake(table, topic))
     }
 
     /// A random part for a file name.
@@ -376,5 +396,6 @@ fn column_rules(options: &Options, uses_logical_types: bool) -> Result<ColumnRul
         keeps_mismatches: options.text("mismatch") == "other",
         rewrite_bytes_max: i64::try_from(options.number("rewrite.bytes")).unwrap_or(i64::MAX),
         partitioning: transform.map(|it| (it, options.text("partition.column").to_owned())),
+        is_standalone: false,
     })
 }

@@ -10,7 +10,7 @@ use keld_config::SslOptions;
 use keld_env::Env;
 use keld_env::os::OsRuntime;
 use keld_pipes::{Item, Payload, Pipe};
-use keld_tables::{Commit, CommitContext, CopyDefects, Table, TableChange};
+use keld_tables::{Commit, CommitContext, Table, TableChange};
 use keld_types::{Offset, PartitionIndex, TopicPartition};
 use serde_json::{Value, json};
 
@@ -61,7 +61,7 @@ fn prepare(table: &Arc<Table>, second: i64) -> Commit {
     change.properties.insert(format!("row.{second}"), String::new());
     let random = u128::from(second.unsigned_abs()) << 66;
     table
-        .next(&change, CommitContext { now_ms: second * 1000, random, history_ms: 1000 })
+        .next(&change, CommitContext { now_ms: second * 1000, random, history_ms: Some(1000) })
         .expect("valid")
 }
 
@@ -204,7 +204,7 @@ fn batch_of(partition: &TopicPartition, item: Item) -> Batch {
 }
 
 #[test]
-fn a_review_stores_the_rollback_of_an_idle_table() {
+fn a_rolled_back_table_gets_the_undone_records_again() {
     with_writers(|mut writer, _, directory| async move {
         let (mut sink, partition) = upsert_sink(&writer, &directory).await;
         let mut documents: Vec<Value> = Vec::new();
@@ -219,12 +219,10 @@ fn a_review_stores_the_rollback_of_an_idle_table() {
         let path = Table::path_of(writer.metadata().await.expect("loaded").version() + 1);
         std::fs::write(directory.join(path), documents[1].to_string()).expect("written");
 
-        let (mut sink, _) = upsert_sink(&writer, &directory).await;
-        let warning = sink.review().await.expect("reviewed").warning.unwrap_or_default();
-        assert!(warning.contains("rolled back"), "{warning}");
-        let table = writer.metadata().await.expect("loaded");
-        let stored = table.property(CopyDefects::PROPERTY).unwrap_or_default();
-        assert!(stored.contains(r#""is_rolled_back":true"#), "{stored}");
+        sink.leave(std::slice::from_ref(&partition));
+        sink.assign(&partition, "id".to_owned(), 1, "id 2").await.expect("assigned");
+        let review = sink.review().await.expect("reviewed");
+        assert_eq!((review.rewinds, review.warning), (vec![(partition, Offset::new(1))], None));
     });
 }
 
@@ -272,7 +270,8 @@ fn a_new_copy_stages_one_small_part_and_commits_the_transaction_whole() {
             let mut items = Vec::new();
             for offset in end - 1100..end {
                 let value = Payload::Bytes(value.clone().into());
-                items.push(Item { value, ..event(offset, "u", 1) });
+                let update = Item { value, ..event(offset, "u", 1) };
+                items.push(if offset == 0 { event(0, "c", 1) } else { update });
             }
             let records = [(partition.topic.clone(), items)].into();
             let positions = vec![(partition.clone(), Offset::new(end))];
@@ -313,7 +312,7 @@ fn wrong_settings_and_locations_outside_the_allowed_directories_are_refused() {
             ("sink.catalog.uri=lake", "sink.catalog.uri is an invalid URL"),
             (&format!("{catalog} sink.catalog.client.id=x"), "choose one way to authenticate"),
             (&format!("{catalog} sink.catalog.sigv4.service=glue"), "needs sink.s3.key"),
-            (catalog, "would share the table a_b"),
+            (&format!("{catalog} sink.catalog.table=all"), "would share the table all"),
         ] {
             let error = settings(env, &directory, lines).await.err().expect(lines).to_string();
             assert!(error.contains(expected), "{lines}: {error}");

@@ -6,21 +6,23 @@ use std::time::Duration;
 
 use futures_util::future::join;
 use keld_env::Monotonic;
+use keld_pipes::TableState;
 use keld_tables::{
-    ChangeSet, CopyDefects, EncodedFile, Evolution, Layout, Mode, PendingRow, Row, RowIndex,
-    StoredValues, TableChange, write_data_files,
+    ChangeSet, ColumnUnits, EncodedFile, Evolution, Layout, Mode, PendingRow, Row, RowIndex,
+    StoredValues, Table, TableChange, write_data_files,
 };
 use keld_types::TopicPartition;
 
 use super::catalog::{ATTEMPTS_MAX, Catalog};
 use super::compaction::Compactor;
-use super::defects::DefectLog;
 use super::directory_commit;
+use super::obstacles::{Missing, TableCheck};
 use super::settings::Settings;
+use crate::input_tables::InputTables;
 use crate::pipe_error::PipeError;
 use crate::sink_positions::{PartitionIdentity, position_note};
 
-/// The least time after which an idle upsert table is loaded again, to notice a restore.
+/// The least time after which an idle table is loaded again, to notice a restore or a rollback.
 const RELOAD_INTERVAL_MIN: Duration = Duration::from_secs(5);
 
 /// The buffered rows of one partition.
@@ -47,20 +49,29 @@ pub(super) struct PartitionBuffer {
 impl PartitionBuffer {
     /// Returns the partition's next offset to write, as the Iceberg table's properties store it.
     /// Returns 0 if they store none, or if the offset belongs to a deleted topic of the same name.
-    fn committed(&self, table: &keld_tables::Table) -> i64 {
+    fn committed(&self, table: &Table) -> i64 {
         self.identity.position(table.property(&self.property).unwrap_or_default())
     }
 
     /// Starts again at the table's offset if the table has lost records that it had.
-    fn detect_restore(&mut self, table: &keld_tables::Table, mode: Mode) {
+    fn detect_restore(&mut self, table: &Table, mode: Mode) {
         let committed = self.committed(table);
         // A new append-only table continues where the previous one ended.
-        if committed < self.stored && (committed > 0 || mode == Mode::Upsert) {
-            self.rows.clear();
-            (self.bytes, self.held, self.is_dirty) = (0, 0, false);
-            (self.next, self.must_rewind) = (committed, true);
+        let position = table.property(&self.property).unwrap_or_default();
+        let is_new = mode == Mode::Append
+            && committed == 0
+            && !position.starts_with(&self.identity.topic_id);
+        if committed < self.stored && !is_new {
+            self.rewind(committed);
         }
         self.stored = committed;
+    }
+
+    /// Discards the rows, so that the records from `offset` on are delivered again.
+    fn rewind(&mut self, offset: i64) {
+        self.rows.clear();
+        (self.bytes, self.held, self.is_dirty) = (0, 0, false);
+        (self.next, self.must_rewind) = (offset, true);
     }
 
     /// The rows that the next commit writes.
@@ -86,12 +97,34 @@ impl PartitionBuffer {
     }
 }
 
+/// Gives up the buffered rows. They are checked against the table again when they are delivered,
+/// which redriven rows would not be.
+fn give_up(buffers: &mut BTreeMap<TopicPartition, PartitionBuffer>) -> Result<(), PipeError> {
+    if buffers.values().any(|buffer| buffer.is_redrive) {
+        return Err(PipeError::data(
+            "the table lacks an earlier row or has another unit than the redriven records need",
+        ));
+    }
+    for buffer in buffers.values_mut() {
+        if let Some(first) = buffer.rows.first() {
+            buffer.rewind(first.offset());
+        }
+    }
+    Ok(())
+}
+
 /// Commits the buffered records of one topic to its Iceberg table.
 pub(super) struct TableWriter {
     settings: Arc<Settings>,
     pub(super) catalog: Catalog,
     index: RowIndex,
-    pub(super) defects: DefectLog,
+    topic: String,
+    sources: Arc<InputTables>,
+    /// The units that the buffered rows give to columns.
+    pub(super) units: ColumnUnits,
+    /// Whether the changes of the topic arrive in the order in which the source made them.
+    pub(super) has_total_order: bool,
+    missing: Option<(Missing, i64)>,
     /// When the table was last compared with the buffers' offsets.
     checked_at: Monotonic,
 }
@@ -104,14 +137,22 @@ enum PendingRows {
 }
 
 impl TableWriter {
-    pub(super) async fn open(settings: &Arc<Settings>, topic: &str) -> Result<Self, PipeError> {
+    pub(super) async fn open(
+        settings: &Arc<Settings>,
+        sources: &Arc<InputTables>,
+        topic: &str,
+    ) -> Result<Self, PipeError> {
         let catalog = Catalog::open(settings, topic, true).await?;
         directory_commit::remove_unwanted_latest_file(&catalog.store).await?;
         let mut writer = Self {
             settings: Arc::clone(settings),
             catalog,
             index: RowIndex::default(),
-            defects: DefectLog::default(),
+            topic: topic.to_owned(),
+            sources: Arc::clone(sources),
+            units: ColumnUnits::default(),
+            has_total_order: false,
+            missing: None,
             checked_at: settings.env.clock.monotonic(),
         };
         // Report a table that the pipe cannot write before the first record arrives.
@@ -126,33 +167,38 @@ impl TableWriter {
         Ok(writer)
     }
 
-    /// Checks whether an upsert table was restored. Returns why it may differ from its source.
+    /// Checks whether the table was restored or rolled back. Returns why it cannot be written.
     pub(super) async fn review(
         &mut self,
-        topic: &str,
         buffers: &mut BTreeMap<TopicPartition, PartitionBuffer>,
-    ) -> Result<Option<String>, PipeError> {
-        if self.settings.rules.mode == Mode::Append || buffers.is_empty() {
-            return Ok(None);
-        }
+    ) -> Result<Option<(TableState, String)>, PipeError> {
         let now = self.settings.env.clock.monotonic();
         if now >= self.checked_at + self.settings.interval.max(RELOAD_INTERVAL_MIN) {
             let table = self.catalog.current().await?;
             self.checked_at = now;
             for buffer in buffers.values_mut() {
-                buffer.detect_restore(&table, Mode::Upsert);
+                buffer.detect_restore(&table, self.settings.rules.mode);
             }
         }
 
-        let mut table = self.catalog.recent().await?;
-        let defects = self.defects.of(&table);
-        // Only the table's snapshots show a rollback, and they may expire before the next record
-        // arrives. Every other defect comes with a record, whose commit stores it.
-        if defects.is_rolled_back && defects.property(&table).is_some() {
-            self.flush(&mut BTreeMap::new()).await?;
-            table = self.catalog.recent().await?;
+        let table = self.catalog.recent().await?;
+        Ok(self.table_check().obstacle(&table, 0))
+    }
+
+    fn table_check(&self) -> TableCheck<'_> {
+        let Self { settings, sources, topic, missing, .. } = self;
+        TableCheck { settings, sources, topic, missing: *missing }
+    }
+
+    /// Fails if the table must not get records that belong to or follow the source's `snapshot`.
+    pub(super) async fn check(&mut self, snapshot: i64) -> Result<(), PipeError> {
+        let table = self.catalog.recent().await?;
+        if self.table_check().admit(&table, snapshot).is_ok() {
+            return Ok(());
         }
-        Ok(self.defects.warning(topic, &table))
+        // The user may have corrected the table.
+        let table = self.catalog.current().await?;
+        self.table_check().admit(&table, snapshot)
     }
 
     pub(super) fn evict(&mut self) {
@@ -162,7 +208,32 @@ impl TableWriter {
     /// Returns the mapping of record fields to the Iceberg table's columns, which is used to check
     /// whether the table can store a record. It may be based on a stale version of the table.
     pub(super) async fn layout(&mut self) -> Result<Layout, PipeError> {
-        Ok(Layout::new(&self.settings.rules, &self.catalog.recent().await?)?)
+        let table = self.catalog.recent().await?;
+        let mut layout = self.layout_of(&table)?;
+        // The next commit finds a conflict too, and gives up the rows.
+        let _ = layout.add_units(&self.units);
+        Ok(layout)
+    }
+
+    /// The mapping for a version of the table, without the units of the buffered rows.
+    pub(super) fn layout_of(&self, table: &Arc<Table>) -> Result<Layout, PipeError> {
+        let mut layout = Layout::new(&self.settings.rules, table)?;
+        // A transform may write a field under a name that the source has lost.
+        if self.settings.rules.mode == Mode::Upsert
+            && !self.settings.has_transforms()
+            && let Some(input) = self.sources.known(&self.topic)
+            && input.captured.topic.has_same_columns
+        {
+            layout.set_lost_columns(input.captured.lost_columns.clone());
+        }
+        Ok(layout)
+    }
+
+    /// The property that reserves `table` for the topic, unless it has that or needs none.
+    fn claim(&self, table: &Table) -> Option<(String, String)> {
+        let (name, topic) = self.settings.topic_property(&self.topic);
+        let is_due = self.settings.catalog.is_some() && table.property(&name) != Some(&topic);
+        is_due.then_some((name, topic))
     }
 
     pub(super) async fn new_buffer(
@@ -191,6 +262,16 @@ impl TableWriter {
         }
         buffer.next = buffer.committed(&table);
         buffer.detect_restore(&table, self.settings.rules.mode);
+
+        // A table of release 0.5 does not name its topic, and a namesake could take it while it is idle.
+        if buffer.stored > 0
+            && self.table_check().admit(&table, 0).is_ok()
+            && let Some(claim) = self.claim(&table)
+        {
+            let mut change = TableChange::new(&table)?;
+            change.properties.extend([claim]);
+            self.catalog.commit(change).await?;
+        }
         Ok(buffer)
     }
 
@@ -203,7 +284,8 @@ impl TableWriter {
         self.compactor().compact(partitions).await
     }
 
-    /// Commits the buffered rows that the table does not have yet.
+    /// Commits the buffered rows that the table does not have yet. If the table would be wrong with
+    /// them, it rewinds their buffers instead, and [`Self::check`] then has the reason.
     pub(super) async fn flush(
         &mut self,
         buffers: &mut BTreeMap<TopicPartition, PartitionBuffer>,
@@ -227,10 +309,6 @@ impl TableWriter {
     ) -> Result<bool, PipeError> {
         let table = self.catalog.current().await?;
         self.checked_at = self.settings.env.clock.monotonic();
-        let mut defects = match self.settings.rules.mode {
-            Mode::Upsert => self.defects.of(&table),
-            Mode::Append => CopyDefects::default(),
-        };
         let (mut partitions, mut offsets) = (Vec::new(), BTreeMap::new());
         for buffer in buffers.values_mut() {
             buffer.detect_restore(&table, self.settings.rules.mode);
@@ -243,12 +321,14 @@ impl TableWriter {
                 offsets.insert(buffer.property.clone(), position);
             }
         }
-        if partitions.is_empty() && defects.property(&table).is_none() {
-            self.defects.note_commit();
+        if partitions.is_empty() {
             // The writer that committed these rows may have stopped before it updated the hint.
             return self.catalog.update_hint().await.map(|()| true);
         }
-        let (layout, mode) = (Layout::new(&self.settings.rules, &table)?, self.settings.rules.mode);
+        let mut layout = self.layout_of(&table)?;
+        let has_same_units = layout.add_units(&self.units);
+        let mode = self.settings.rules.mode;
+        let base = Arc::clone(&table);
         let evolve = move || match mode {
             Mode::Append => {
                 let rows: Vec<PendingRow> =
@@ -256,11 +336,18 @@ impl TableWriter {
                 (layout.evolve(&rows), PendingRows::Append(rows), layout)
             }
             Mode::Upsert => {
-                let set = Box::new(ChangeSet::new(&table, &partitions));
+                let set = Box::new(ChangeSet::new(&base, &partitions));
                 (layout.evolve(set.rows()), PendingRows::Upsert(set), layout)
             }
         };
         let (evolution, rows, layout) = self.settings.compute(evolve).await?;
+        let snapshot = if let PendingRows::Upsert(set) = &rows { set.snapshot_id() } else { 0 };
+        if !has_same_units || self.table_check().admit(&table, snapshot).is_err() {
+            self.units = ColumnUnits::default();
+            give_up(buffers)?;
+            return Ok(true);
+        }
+
         let mut change = match evolution {
             Evolution::Extended(schema) => layout.change(schema)?,
             Evolution::Replaced(schema) => {
@@ -271,7 +358,7 @@ impl TableWriter {
                     .map(|()| false);
             }
         };
-        change.properties.extend(offsets.clone());
+        change.properties.extend(offsets.clone().into_iter().chain(self.claim(&table)));
         let token = self.settings.token();
         let (rows, encoded) = match rows {
             PendingRows::Upsert(set) => {
@@ -280,10 +367,14 @@ impl TableWriter {
             }
             rows @ PendingRows::Append(_) => (rows, None),
         };
-        if let PendingRows::Upsert(set) = &rows {
-            defects.incomplete_rows = defects.incomplete_rows.saturating_add(set.incomplete_rows());
+        if let PendingRows::Upsert(set) = &rows
+            && let Some(missing) = self.missing_from(set)
+        {
+            self.missing = Some((missing, snapshot));
+            give_up(buffers)?;
+            return Ok(true);
         }
-        change.properties.extend(defects.property(&change.base));
+
         let index = self.index.clone();
         let encode = move || {
             let files = match rows {
@@ -309,21 +400,46 @@ impl TableWriter {
             return Ok(false);
         }
 
-        self.defects.note_commit();
+        self.units = ColumnUnits::default();
         for buffer in buffers.values_mut().filter(|it| offsets.contains_key(&it.property)) {
             buffer.stored = buffer.ready_end();
         }
         Ok(true)
     }
 
+    /// The part of `set` that the search has not found, unless the table is right without it.
+    fn missing_from(&self, set: &ChangeSet) -> Option<Missing> {
+        if set.lacks_values() && !self.table_check().accepts_missing_values() {
+            return Some(Missing::Value);
+        }
+
+        // A filter or a skipped snapshot leaves rows out. Another transform may hide an old row.
+        let steps = &self.settings.pipe.steps;
+        let source = self.sources.known(&self.topic);
+        let is_partial =
+            !steps.is_empty() || source.is_some_and(|it| it.captured.topic.lacks_snapshot);
+        let is_left_out =
+            is_partial && self.has_total_order && !steps.iter().any(|it| it.changes_value());
+        (set.lacks_old_rows() && !is_left_out).then_some(Missing::OldRow)
+    }
+
     /// Runs [`Self::search`], and meanwhile encodes the data files unless they need its result.
     async fn search_and_encode(
         &mut self,
-        set: Box<ChangeSet>,
+        mut set: Box<ChangeSet>,
         layout: &Layout,
         change: &TableChange,
         token: &str,
     ) -> Result<(Box<ChangeSet>, Option<Vec<EncodedFile>>), PipeError> {
+        if set.has_keyless_changes() {
+            let layout = layout.clone();
+            let schema = change.schema.clone();
+            let match_rows = move || {
+                set.match_old_rows(&layout, &schema);
+                set
+            };
+            set = self.settings.compute(match_rows).await?;
+        }
         let Some(rows) = set.independent_rows() else {
             return Ok((self.search(set, change).await?, None));
         };

@@ -1,14 +1,13 @@
 //! Encodes records as JSON Lines, CSV or Parquet files, and names the files. Does no I/O.
 
 use std::collections::BTreeMap;
-use std::sync::OnceLock;
 
 use bytes::Bytes;
 use jiff::Timestamp;
 use keld_pipes::{Item, Options, RecordKind, lossless_text};
 use keld_schemas::TypeTree;
 use keld_schemas::change_event::leading_wrapper_parts;
-use keld_tables::{Record, standalone_file};
+use keld_tables::{FileColumns, Record, standalone_files};
 use serde::de::IgnoredAny;
 use serde_json::{Map, Value, json};
 
@@ -17,15 +16,12 @@ use crate::pipe_error::PipeError;
 use crate::schema_decoding::Decoding;
 use crate::sinks::deletions::{DELETED, KEY, deleted_key, deletion};
 use crate::sinks::iceberg::declared_columns;
-use crate::sinks::inferred_unit_warning;
 
 /// The format and the directories of a sink's files.
 pub(super) struct FileLayout {
     format: Format,
     /// The `strftime` pattern of a record's directory, with a trailing slash unless it is empty.
     directory: &'static str,
-    /// The first warning about a file's values.
-    pub(super) warning: OnceLock<String>,
 }
 
 enum Format {
@@ -139,7 +135,12 @@ impl FileLayout {
             "hour" => "date=%Y-%m-%d/hour=%H/",
             _ => "",
         };
-        Ok(Self { format, directory, warning: OnceLock::new() })
+        Ok(Self { format, directory })
+    }
+
+    /// Whether [`Self::files`] uses and changes the topic's columns.
+    pub(super) fn has_columns(&self) -> bool {
+        matches!(self.format, Format::Parquet { .. })
     }
 
     pub(super) fn decoding(&self) -> Decoding {
@@ -189,6 +190,7 @@ impl FileLayout {
         topic: &str,
         records: Vec<Record>,
         token: u64,
+        columns: &mut FileColumns,
     ) -> Result<Vec<OutputFile>, PipeError> {
         let mut directories: BTreeMap<String, Vec<Record>> = BTreeMap::new();
         for record in records {
@@ -196,25 +198,28 @@ impl FileLayout {
             directories.entry(time.strftime(self.directory).to_string()).or_default().push(record);
         }
 
-        let mut files = Vec::new();
-        for (directory, records) in directories {
-            let Some(&Record { partition, offset, .. }) = records.first() else { continue };
-            let (extension, content) = match &self.format {
-                Format::JsonLines => ("jsonl", join_lines(String::new(), &records)),
-                Format::Csv { fields } => ("csv", csv_file(fields, &records)),
-                Format::Parquet { declared, uses_logical_types } => {
-                    let (content, without_unit) =
-                        standalone_file(declared.clone(), *uses_logical_types, records)?;
-                    if let Some(column) = without_unit {
-                        self.warning.get_or_init(|| inferred_unit_warning(topic, &column));
-                    }
-                    ("parquet", content)
-                }
-            };
-            let name = format!("{partition:05}-{offset:020}-{token:016x}.{extension}");
-            files.push((format!("{topic}/{directory}{name}"), content));
-        }
-        Ok(files)
+        let stems = directories.iter().filter_map(|(directory, records)| {
+            let Record { partition, offset, .. } = records.first()?;
+            Some(format!("{topic}/{directory}{partition:05}-{offset:020}-{token:016x}"))
+        });
+        let stems: Vec<String> = stems.collect();
+        let groups = directories.into_values();
+        let (extension, contents): (_, Vec<Vec<u8>>) = match &self.format {
+            Format::JsonLines => {
+                ("jsonl", groups.map(|it| join_lines(String::new(), &it)).collect())
+            }
+            Format::Csv { fields } => ("csv", groups.map(|it| csv_file(fields, &it)).collect()),
+            Format::Parquet { declared, uses_logical_types } => {
+                let files = standalone_files(
+                    declared.clone(),
+                    *uses_logical_types,
+                    columns,
+                    groups.collect(),
+                );
+                ("parquet", files.map_err(|error| PipeError::from(error).context(topic))?)
+            }
+        };
+        Ok(stems.iter().map(|stem| format!("{stem}.{extension}")).zip(contents).collect())
     }
 }
 

@@ -4,8 +4,10 @@ mod fixture;
 mod spark;
 
 use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
-use keld_testkit::{MockS3, StoreFault, eventually};
+use keld_testkit::{MockS3, StoreFault, StoreObserver, StoreOperation, eventually};
 use serde_json::{Value, json};
 
 use self::fixture::Lake;
@@ -21,6 +23,8 @@ fn engines_read_each_kind_of_table_with_and_without_a_catalog() {
     // These run while the upsert pipes wait for the session timeout of their killed consumers.
     typed_and_partitioned_tables(&mut lake);
     a_table_of_an_earlier_release_is_renamed_and_adopted(&mut lake);
+    namesakes_get_their_own_tables(&mut lake);
+    another_engines_table_keeps_its_history(&mut lake);
     upsert_tables_after_a_kill(&mut lake);
     a_table_that_the_catalog_lacks_is_registered(&mut lake);
     vended_credentials_are_used_and_renewed(&lake);
@@ -48,7 +52,7 @@ fn typed_and_partitioned_tables(lake: &mut Lake) {
     }
     let later = [
         json!({ "seen": "2026-12-24T13:00:00Z", "price": 19.99, "cart": { "items": [], "paid": true } }),
-        json!({ "seen": "2026-12-24T13:00:00Z", "price": "free" }),
+        json!({ "seen": "2026-12-24T13:00:00Z", "total": "free" }),
         json!({ "seen": "2026-12-25T00:00:00Z", "total": -0.01 }),
     ];
     lake.keld(&["produce", "typed"], &later.map(|value| format!("{value}\n")).concat());
@@ -75,7 +79,7 @@ fn typed_and_partitioned_tables(lake: &mut Lake) {
     let errors = eventually("the record is in the dead-letter topic", || {
         try_read(&lake.node, "daily-errors", "%s %h\n")?.pop().ok_or("no record".to_owned())
     });
-    assert!(errors.contains("\"free\"") && errors.contains("`price` does not fit"), "{errors}");
+    assert!(errors.contains("\"free\"") && errors.contains("`total` does not fit"), "{errors}");
 }
 
 /// Builds a change event in Debezium's default JSON format, which embeds the schema and encodes
@@ -141,8 +145,49 @@ fn upsert_tables_after_a_kill(lake: &mut Lake) {
     lake.expect("keld.orders", "select day from events", &json!([["1970-01-02"]]));
 }
 
+fn namesakes_get_their_own_tables(lake: &mut Lake) {
+    let topics = ["eu.goods", "eu-goods"];
+    lake.keld(&["topic", "create", topics[0]], "");
+    lake.pipe("goods", "eu*", &format!("{}|{BEARER}|sink.mode=upsert", lake.through_gateway()));
+    let tables = ["keld.eu_goods", "keld.eu_goods_48617245"];
+    for (index, (topic, table)) in topics.into_iter().zip(tables).enumerate() {
+        if index > 0 {
+            lake.keld(&["topic", "create", topic], "");
+        }
+        lake.produce(topic, &format!("k\t{}\n", json!({ "topic": topic })));
+        lake.expect(table, "select topic from events", &json!([[topic]]));
+    }
+    lake.expect(tables[0], "select topic from events", &json!([[topics[0]]]));
+    lake.keld(&["pipe", "delete", "goods"], "");
+}
+
+fn another_engines_table_keeps_its_history(lake: &mut Lake) {
+    lake.act("keld.aged", &json!({ "action": "create-aged" }));
+    lake.keld(&["topic", "create", "aged"], "");
+    lake.pipe("aged", "aged", &format!("{}|{BEARER}", lake.through_gateway()));
+    lake.produce("aged", "k\t{\"id\":2}\n");
+
+    let sql = "select count(*) from events";
+    lake.expect("keld.aged", sql, &json!([[4]]));
+    let history = lake.ask("keld.aged", json!({ "history": true, "sql": sql }));
+    assert_eq!(history["rows"], json!([[1], [2], [3], [4]]));
+    lake.keld(&["pipe", "delete", "aged"], "");
+}
+
+/// Notes whether a store has been listed, which Amazon S3 Tables does not allow.
+#[derive(Debug, Default)]
+struct Listings(AtomicBool);
+
+impl StoreObserver for Listings {
+    fn before(&self, operation: StoreOperation, _key: &str) {
+        self.0.fetch_or(operation == StoreOperation::List, Ordering::Relaxed);
+    }
+}
+
 fn vended_credentials_are_used_and_renewed(lake: &Lake) {
     let store = MockS3::start(&lake.directory.path().join("s3")).expect("it starts");
+    let listings = Arc::new(Listings::default());
+    store.set_observer(listings.clone());
     let options = store.options();
     let endpoint = options.iter().find(|(name, _)| *name == "keld.remote.endpoint");
     let port = endpoint.and_then(|(_, url)| url.rsplit(':').next()).expect("a port");
@@ -170,6 +215,7 @@ fn vended_credentials_are_used_and_renewed(lake: &Lake) {
     commit(2);
 
     assert!(store.objects().join("vended/data").is_dir());
+    assert!(!listings.0.load(Ordering::Relaxed), "the catalog chose the location");
     let explained = lake.keld(&["pipe", "explain", "vended"], "");
     assert!(!explained.contains("ExpiredToken"), "{explained}");
     lake.keld(&["pipe", "delete", "vended"], "");

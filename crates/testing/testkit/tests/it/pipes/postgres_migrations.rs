@@ -282,37 +282,29 @@ fn verify_finds_differences_and_resync_repairs_them() {
     assert_eq!(test.database.ask_in("copy", "SELECT id FROM deleted"), Ok("99\n".to_owned()));
     assert_eq!(read(&test.node, "db.public.keyless", "%o\n").len(), 2, "it was not read again");
 
-    // These changes bypass the pipes: `keyless` has no identity, and `small` is given other records.
+    // These records bypass the source.
     test.lake(&["small", "keyless"]);
     test.await_lake(&["small", "keyless"]);
     assert_eq!(verify_sink("lake", &[]), [r#""equal" 30 0 0 0"#, r#""equal" 2 0 0 0"#]);
-    test.database.sql("UPDATE keyless SET n = 2 WHERE ctid = (SELECT min(ctid) FROM keyless)");
     test.keld(&["pipe", "pause", "copy"]);
     test.await_status("copy", "paused", "");
+    let update = json!({ "op": "u", "before": { "n": 1 }, "after": { "n": 2 } });
+    keld(&test.node, &["produce", "db.public.keyless"], &format!("{update}\n")).expect("produced");
     let deletion = json!({ "op": "d", "before": { "id": 1 }, "after": null });
     let values =
         [(3, json!([])), (1, deletion), (2, json!({ "id": 2 })), (77, json!({ "id": 77 }))];
     let records = values.map(|(id, value)| format!("{}\t{value}\n", json!({ "id": id })));
     let produce = ["produce", "db.public.small", "--key-delimiter", "\t"];
     keld(&test.node, &produce, &records.concat()).expect("produced");
-    test.await_status("lake", "running", "the copy of db.public.small lacks changes");
     eventually("the table has the records", || {
         let reports = verify_sink("lake", &["--table", "small"]);
         (reports == [r#""differs" 30 1 1 1"#]).then_some(()).ok_or(reports.concat())
     });
     assert_eq!(verify_sink("lake", &["--table", "keyless"]), [r#""differs" 2 1 1 0"#]);
 
-    // The warning outlives the pipe's task, and ends with a resync.
-    test.keld(&["pipe", "pause", "lake"]);
-    test.await_status("lake", "paused", "");
-    test.keld(&["pipe", "resume", "lake"]);
-    test.await_status("lake", "running", "the copy of db.public.small lacks changes");
+    assert_eq!(read(&test.node, "lake-errors", "%s\n"), ["[]"], "it is no change of a row");
     test.keld(&["pipe", "resync", "small"]);
     assert_eq!(verify_sink("lake", &["--table", "small"]), [r#""equal" 30 0 0 0"#]);
-    eventually("the warning has ended", || {
-        let status = test.keld(&["pipe", "list", "-o", "json"]);
-        (!status.contains("lacks changes")).then_some(()).ok_or(status)
-    });
 
     for (words, reason) in [
         (["verify", "db"], "it is a source"),

@@ -52,13 +52,16 @@ fn a_failed_table_is_set_aside_and_every_table_becomes_equal() {
     create(&test.node, "lake", &[&common[..], &lake].concat());
     await_copy("SELECT count(total), to_regclass('sessions') FROM unused", "0|\n");
 
-    // Each sink has one table that it cannot write, while cascades reach the others.
+    // The PostgreSQL sink has one table that it cannot write, while cascades reach the others.
     test.server.sql(
         "UPDATE options SET body = char(97, 0); DELETE FROM tags WHERE n = 1;
          DELETE FROM Hosts WHERE id = 1; UPDATE Hosts SET id = 3; ALTER TABLE unused ADD more int",
     );
     await_table(&test.node, ("copy", "Shop.options"), "failed", "sink.unsupported=replace");
-    await_table(&test.node, ("lake", "Shop.tags"), "failed", "it has no key");
+    eventually("Iceberg has deleted the row without a key", || {
+        let tags = read_tables(&[test.root().join("db.Shop.tags")]).concat();
+        (tags.contains(r#""n": 2"#) && !tags.contains(r#""n": 1"#)).then_some(()).ok_or(tags)
+    });
     await_copy("SELECT * FROM hosts, items, notes", "3||2|3|1|\n");
     await_copy("SELECT count(more) FROM unused", "0\n");
     await_table(&test.node, ("lake", "Shop.alerts"), "current", "");
