@@ -288,7 +288,7 @@ impl SourceWriter {
         let carried = self.lookups.rehearse(&mut StepRunner::default(), &mut item, false);
         let Ok(is_kept) = carried.map_or(Ok(false), |it| it.outcome) else { return Ok(true) };
         let placed =
-            self.place(&self.classes(), item, Ok(is_kept), &mut EventCounts::new()).await?;
+            self.place(&self.classes(), (item, None), Ok(is_kept), &mut EventCounts::new()).await?;
         Ok(placed.is_some_and(|it| it.class.is_empty()))
     }
 
