@@ -93,7 +93,7 @@ impl ClassConfigs<'_> {
         ConfigResource::new(ConfigResourceType::Topic, self.topic)
     }
 
-    async fn set(&self, configs: &Configs) -> Result<(), PipeError> {
+    pub(crate) async fn set(&self, configs: &Configs) -> Result<(), PipeError> {
         if configs.is_empty() {
             return Ok(());
         }

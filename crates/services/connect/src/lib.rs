@@ -16,6 +16,7 @@
 //! client. `connector_traits` defines what sources and sinks implement.
 
 mod class_configs;
+mod class_replicas;
 mod config_store;
 mod connector_traits;
 mod connector_types;

@@ -9,6 +9,7 @@ use keld_pipes::{Pipe, PipeDirection, RestartBackoff};
 use keld_transport::timer;
 use tokio::sync::watch;
 
+use crate::class_replicas;
 use crate::connector_traits::{SinkContext, SourceContext};
 use crate::connector_types::{sink, source};
 use crate::database_copy::{input_monitor, ordered};
@@ -183,6 +184,7 @@ async fn once(job: &PipeContext) -> Option<PipeError> {
         biased;
         Err(error) = lookups.keep(&job.worker.client) => Some(error.into()),
         never = Box::pin(input_monitor::run(job, &origins)) => match never {},
+        never = Box::pin(class_replicas::run(job)) => match never {},
         ended = Box::pin(redrive::alongside(job, &lookups, &origins, ordinary)) => ended,
     }
 }

@@ -126,6 +126,9 @@ fn pipes_follow_a_truncation_a_rename_a_reset_and_another_target() {
     await_all(node, &[1]);
     await_rows("items", &[1]);
 
+    run(node, "topic create events-critical -p 1", "");
+    create(node, "web", &["source=http", "source.listen=127.0.0.1:0"]);
+
     // Only broker 2 gets the records 2 to 4, which the pipes read.
     for _ in 0..2 {
         cluster.add_node(&NodePlan::new(Broker::Keld, Roles::Broker));
@@ -135,6 +138,8 @@ fn pipes_follow_a_truncation_a_rename_a_reset_and_another_target() {
     for topic in inputs {
         cluster.await_partitions("moved", topic, |it| it.replicas == [2, 3] && it.is_in_sync());
     }
+    cluster
+        .await_partitions("the class topic has grown", "events-critical", |it| it.isr.len() == 3);
     cluster.stop(3);
     for topic in inputs {
         cluster.await_partitions("one is in sync", topic, |it| it.isr == [2]);
