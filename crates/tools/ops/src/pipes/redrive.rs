@@ -137,7 +137,7 @@ pub(crate) async fn redrive_pipes(
         };
         follow(&mut request, state.redrives.get(&pipe));
 
-        let mut topics = BTreeMap::new();
+        let mut topics: BTreeMap<String, u64> = BTreeMap::new();
         for (origin, partition, offset) in letters {
             if request.offsets.get(&partition).is_some_and(|it| it.contains(&offset)) {
                 *topics.entry(origin).or_default() += 1;
@@ -261,8 +261,8 @@ async fn await_idle(
             return Ok(state);
         }
 
-        let mut statuses = state.statuses.iter().filter(|((name, _), _)| name == pipe);
-        if statuses.any(|(_, status)| status.state != "failed") {
+        if state.statuses.iter().any(|((name, _), status)| name == pipe && status.state != "failed")
+        {
             deadline = clock.monotonic() + STALL_TIMEOUT;
         } else if clock.monotonic() >= deadline {
             return Err(Failure::failed(format!(
