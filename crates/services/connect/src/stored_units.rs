@@ -11,7 +11,6 @@ use serde::{Deserialize, Serialize};
 use crate::config_store::make_topic;
 use crate::pipe_error::PipeError;
 use crate::position_reader::{self, TOPIC};
-use crate::source_offsets::to_value;
 
 /// The key of the record among the positions, after the pipe's name.
 const KEY: &str = "/*convert/units";
@@ -62,7 +61,7 @@ impl StoredUnits {
         let record = ProducerRecord {
             partition: Some(PartitionIndex::new(0)),
             key: Some(format!("{}{KEY}", pipe.name).into()),
-            ..ProducerRecord::new(TopicName::new(TOPIC), to_value(self).to_string())
+            ..ProducerRecord::new(TopicName::new(TOPIC), serde_json::json!(self).to_string())
         };
         let written = async {
             make_topic(client, TOPIC).await?;

@@ -290,25 +290,6 @@ fn a_result_is_the_same_with_and_without_typed() {
 }
 
 #[test]
-fn steps_change_the_payload_of_a_wrapper_unless_they_name_the_wrapper() {
-    let record = json!({ "schema": { "type": "struct", "fields": [] }, "payload": { "a": 1 } });
-    for (step, expected) in [
-        ("compute .b = coalesce(.source.schema, .a)", json!({ "a": 1, "b": 1 })),
-        ("rename .a .b", json!({ "b": 1 })),
-        ("project .a", json!({ "a": 1 })),
-        ("project .payload", json!({ "payload": { "a": 1 } })),
-        ("project .schema.type", json!({ "schema": { "type": "struct" } })),
-    ] {
-        let settings = [("step.1".to_owned(), step.to_owned())].into();
-        let mut item = Item::new(record.clone(), 0);
-        for step in crate::transform::steps(&settings).expect(step) {
-            step.apply(&mut item, &no_rows()).expect("applied");
-        }
-        assert_eq!(*item.json().expect("JSON"), expected, "{step}");
-    }
-}
-
-#[test]
 fn avro_bytes_become_the_string_that_they_encode() {
     let write = |bytes: &str| {
         written(&decoded(&avro(&json!("bytes")), bytes.into()), &avro(&json!("string")))

@@ -376,3 +376,22 @@ fn typed_warns_if_it_takes_an_untyped_object_for_a_timestamp() {
     assert_eq!(item.warning, Some(UNTYPED_TIMESTAMP));
     assert_eq!(after(&["typed"]).warning, None);
 }
+
+#[test]
+fn steps_change_the_payload_of_a_wrapper_unless_they_name_the_wrapper() {
+    let record = json!({ "schema": { "type": "struct", "fields": [] }, "payload": { "a": 1 } });
+    for (step, expected) in [
+        ("compute .b = coalesce(.source.schema, .a)", json!({ "a": 1, "b": 1 })),
+        ("rename .a .b", json!({ "b": 1 })),
+        ("project .a", json!({ "a": 1 })),
+        ("project .payload", json!({ "payload": { "a": 1 } })),
+        ("project .schema.type", json!({ "schema": { "type": "struct" } })),
+    ] {
+        let settings = [("step.1".to_owned(), step.to_owned())].into();
+        let mut item = Item::new(record.clone(), 0);
+        for step in super::steps(&settings).expect(step) {
+            step.apply(&mut item, &LookupTables::new(std::iter::empty(), 0)).expect("applied");
+        }
+        assert_eq!(*item.json().expect("JSON"), expected, "{step}");
+    }
+}
