@@ -20,7 +20,8 @@ pub struct TargetColumn {
     pub writable: Writable,
     /// The type of the captured column that it copies, which decides the unit of a time in records.
     pub source: Option<Type>,
-    /// Whether the values come unchanged from a column of the same type, and so need no check.
+    /// Whether the values come from a column of the same type. Only those that a transform has
+    /// replaced then need a check.
     pub is_verbatim: bool,
     /// The pipe's settings.
     pub rules: ValueRules,
@@ -119,7 +120,8 @@ impl TargetColumn {
     /// Avro encode times as numbers, and decimals and bytes as strings.
     pub(super) fn cell(&self, value: Value, types: &TypeTree) -> Result<Value, InexactValue> {
         let node = Node { value: &value, types };
-        let is_checked = !self.is_verbatim && self.writable != Writable::Never;
+        let is_checked =
+            (!self.is_verbatim || types.is_replaced()) && self.writable != Writable::Never;
         if is_checked {
             self.check_meaning(node)?;
         }
