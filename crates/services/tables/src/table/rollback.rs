@@ -62,6 +62,11 @@ impl Table {
         self.property(SOURCE_SNAPSHOT).and_then(SourceSnapshot::parse).unwrap_or_default().id
     }
 
+    /// Whether another engine has undone Keld's last commit.
+    pub fn is_rolled_back(&self) -> bool {
+        self.rollback != Rollback::None
+    }
+
     /// The table's defect, and the ID of the source's snapshot after which the next one ends it.
     pub fn defect(&self) -> Option<(Defect, i64)> {
         if self.rollback == Rollback::Unknown {

@@ -60,7 +60,8 @@ impl PartitionBuffer {
         let position = table.property(&self.property).unwrap_or_default();
         let is_new = mode == Mode::Append
             && committed == 0
-            && !position.starts_with(&self.identity.topic_id);
+            && !position.starts_with(&self.identity.topic_id)
+            && !table.is_rolled_back();
         if committed < self.stored && !is_new {
             self.rewind(committed);
         }
