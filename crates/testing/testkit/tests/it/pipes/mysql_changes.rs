@@ -235,8 +235,11 @@ fn check_hidden_parent(test: &Fixture) {
              FOREIGN KEY (n) REFERENCES percona.hosts (id) ON DELETE CASCADE); \
          INSERT INTO probes VALUES (1, 1)",
     );
-    await_table(&test.node, ("db", "shop.probes"), "failed", "through table percona.hosts");
-    test.server.sql("GRANT SELECT ON percona.hosts TO keld");
+    // MySQL logs cascades from 9.6 on, so it needs no grant.
+    if test.server.flavor == Flavor::MariaDb {
+        await_table(&test.node, ("db", "shop.probes"), "failed", "through table percona.hosts");
+        test.server.sql("GRANT SELECT ON percona.hosts TO keld; ANALYZE TABLE probes");
+    }
     test.await_equal("probes");
 }
 
