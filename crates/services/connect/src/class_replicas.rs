@@ -24,9 +24,12 @@ const MIN_ISR: &str = "min.insync.replicas";
 /// Checks the class topics of a stored source for as long as it runs.
 pub(crate) async fn run(job: &PipeContext) -> Infallible {
     let template = match &job.pipe.way {
-        PipeDirection::In { to, .. } if to.contains(CLASS) && !job.is_standalone => to,
-        _ => return std::future::pending().await,
+        PipeDirection::In { to, .. } => to.as_str(),
+        PipeDirection::Out { .. } => "",
     };
+    if job.is_standalone || !template.contains(CLASS) {
+        std::future::pending::<Infallible>().await;
+    }
 
     let mut brokers_max = BTreeMap::new();
     loop {

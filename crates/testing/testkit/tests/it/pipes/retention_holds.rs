@@ -68,7 +68,7 @@ fn retention_and_compaction_wait_for_declared_pipes_up_to_the_limits() {
     }
 
     // A group that only has the name of a pipe's holds nothing.
-    run(&node, "group reset keld-pipe-named named --to 0 --execute", "");
+    run(&node, "group reset keld-pipe-named named --to 0 --execute --no-strict", "");
     for topic in topics {
         run(&node, &format!("produce -t {topic}"), "2\n3\n");
     }
