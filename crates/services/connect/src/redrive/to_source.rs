@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use keld_client::ProducerRecord;
 use keld_pipes::{Item, OriginalForm, OriginalRecord};
 use keld_record::Header;
@@ -99,8 +100,15 @@ async fn records_of(
 /// The records that the source's current settings find in the text of `unparsed`.
 fn parsed(job: &PipeContext, unparsed: &Item) -> Vec<Item> {
     let received_ns = unparsed.timestamp_ms.saturating_mul(1_000_000);
-    let read =
-        unparsed.bytes().and_then(|text| preview::sample(&job.pipe, &text, received_ns).ok());
+    let is_whole = |text: &Bytes| match job.pipe.options().text("format") {
+        // Without its header and the rows above it, a row of totals would pass as data.
+        "csv" | "tsv" => false,
+        // A valid line is rejected only if it is a piece of a longer one.
+        "lines" => str::from_utf8(text).is_err(),
+        _ => true,
+    };
+    let text = unparsed.bytes().filter(is_whole);
+    let read = text.and_then(|text| preview::sample(&job.pipe, &text, received_ns).ok());
     let mut items = read.unwrap_or_default();
     // The dead letter's reason has the file's name, and the sample only a placeholder.
     for item in items.iter_mut().filter(|_| job.pipe.kind().name == "file") {

@@ -93,7 +93,7 @@ fn each_destination_gets_its_rejected_records_once_and_keeps_newer_values() {
     let await_rows = |expected: &str| {
         eventually("PostgreSQL has the rows", || {
             let rows = database.ask("SELECT string_agg(id || ':' || n, ' ' ORDER BY id) FROM t")?;
-            (rows == expected).then_some(()).ok_or(rows)
+            (rows.trim() == expected).then_some(()).ok_or(rows)
         });
     };
     await_rows("1:3 2:0 3:1");
