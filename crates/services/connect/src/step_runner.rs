@@ -39,6 +39,19 @@ pub(crate) struct ConsumedSteps<'a> {
     policies: BTreeMap<String, (bool, Monotonic)>,
     /// The partitions in which the runner has seen the record before each tombstone.
     followed: BTreeSet<(String, i32)>,
+    /// Whether the steps get only some records of a partition, as in a redrive.
+    pub(crate) skips_records: bool,
+}
+
+/// The records before an input record that the runner must see.
+#[derive(Clone, Copy)]
+enum Earlier {
+    /// The delete event that a tombstone may follow.
+    Delete,
+    /// The whole partition, for its new keys.
+    All,
+    /// Those from this offset, up to which it has the new keys.
+    Since(i64),
 }
 
 /// The result of the steps for a sink's input record.
@@ -71,6 +84,7 @@ impl<'a> ConsumedSteps<'a> {
             places_rows: job.pipe.steps.iter().any(Transform::places_rows),
             policies: BTreeMap::new(),
             followed: BTreeSet::new(),
+            skips_records: false,
         }
     }
 
@@ -94,17 +108,25 @@ impl<'a> ConsumedSteps<'a> {
                 _ => Box::pin(self.read_policy(job, &item.topic)).await?,
             };
         }
+        if self.skips_records {
+            self.followed.clear();
+            if let Some(offset) = self.runner.remembered_offset(item).filter(|it| *it < item.offset)
+            {
+                Box::pin(self.read_earlier(job, item, is_compacted, Earlier::Since(offset)))
+                    .await?;
+            }
+        }
         if self.places_rows
             && item.value == Payload::Nothing
             && self.followed.insert((item.topic.clone(), item.partition))
             && !self.runner.knows_delete(item)
         {
-            Box::pin(self.read_earlier(job, item, is_compacted, false)).await?;
+            Box::pin(self.read_earlier(job, item, is_compacted, Earlier::Delete)).await?;
         }
 
         let mut carried = self.lookups.carry(&mut self.runner, item, is_compacted);
         if matches!(carried, Err(UnknownKey::NoOldRow { .. })) {
-            Box::pin(self.read_earlier(job, item, is_compacted, true)).await?;
+            Box::pin(self.read_earlier(job, item, is_compacted, Earlier::All)).await?;
             carried = self.lookups.carry(&mut self.runner, item, is_compacted);
         }
         carried.map_err(PipeError::config)
@@ -177,14 +199,13 @@ impl<'a> ConsumedSteps<'a> {
         Ok(is_compacted)
     }
 
-    /// Shows the runner the records before `item`, without writing anything: all of its partition
-    /// if it `needs_keys`, and else only a delete event that `item` may follow.
+    /// Shows the runner the `wanted` records before `item`, without writing anything.
     async fn read_earlier(
         &mut self,
         job: &PipeContext,
         item: &Item,
         is_compacted: bool,
-        needs_keys: bool,
+        wanted: Earlier,
     ) -> Result<(), PipeError> {
         let client = &job.worker.client;
         let topic = TopicName::new(item.topic.as_str());
@@ -194,10 +215,18 @@ impl<'a> ConsumedSteps<'a> {
 
         let mut runner = StepRunner::default();
         let mut next = log.start().await?;
-        if needs_keys {
-            runner.remember_keys(&item.topic, item.partition, is_compacted || next == Offset::ZERO);
-        } else {
-            next = next.max(Offset::new((item.offset - DELETE_DISTANCE_MAX).max(0)));
+        match wanted {
+            Earlier::Delete => {
+                next = next.max(Offset::new((item.offset - DELETE_DISTANCE_MAX).max(0)));
+            }
+            Earlier::All => {
+                let is_complete = is_compacted || next == Offset::ZERO;
+                runner.remember_keys(&item.topic, item.partition, is_complete);
+            }
+            Earlier::Since(offset) => {
+                runner = std::mem::take(&mut self.runner);
+                next = next.max(Offset::new(offset));
+            }
         }
 
         let mut decoder = RecordDecoder::new(client, &job.pipe, Decoding::Topic);

@@ -98,6 +98,7 @@ pub(crate) async fn write_again(
     consumed: &Consumed,
 ) -> Result<(), PipeError> {
     let mut copier = TopicCopier::new(job, lookups, job.pipe.target_topic().unwrap_or_default());
+    copier.steps.skips_records = true;
     copier.letters.expect(&items).await;
     copier.write(transactions, items.into_iter().map(consumed_record).collect(), consumed).await
 }

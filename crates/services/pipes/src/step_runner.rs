@@ -136,6 +136,11 @@ impl StepRunner {
         self.new_keys.insert((topic.to_owned(), partition), NewKeys::new(is_complete));
     }
 
+    /// The offset up to which the runner remembers the new keys of the partition of `item`.
+    pub fn remembered_offset(&self, item: &Item) -> Option<i64> {
+        Some(self.new_keys.get(&partition_of(item))?.next_offset)
+    }
+
     /// Whether the runner knows the delete event that `tombstone` follows.
     pub fn knows_delete(&self, tombstone: &Item) -> bool {
         self.delete_before(tombstone).is_some()

@@ -47,7 +47,9 @@ impl<'a> SinkTarget<'a> {
         if decoder.types.is_copy {
             decoder.types.sources = Arc::clone(&job.tables);
         }
-        Ok(Self { job, sink, decoder, steps: ConsumedSteps::new(job, lookups) })
+        let mut steps = ConsumedSteps::new(job, lookups);
+        steps.skips_records = true;
+        Ok(Self { job, sink, decoder, steps })
     }
 
     /// The key columns of the tables for `items`.

@@ -226,7 +226,7 @@ fn sinks_name_the_keys_that_a_compacted_topic_or_a_filter_deletes() {
     await_records("rekeyed", "1=7 2=7 1=-1 2=-1 9=7");
 
     // The topic no longer shows which key the row had.
-    run(&node, "topic trim events --to 2 --execute --yes", "");
+    run(&node, "topic trim events --to 2 --execute --yes events", "");
     let words = "pipe create lost -c from=events -c to=lost -c".split(' ');
     keld(&node, &words.chain(["step.1=key .n"]).collect::<Vec<_>>(), "").ok();
     await_status(&node, "lost", "failed", "cannot find the key");
