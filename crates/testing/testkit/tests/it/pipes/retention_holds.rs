@@ -1,4 +1,4 @@
-//! Retention and compaction wait for declared pipes, up to their limits.
+//! Retention and compaction wait for declared pipes and views, up to their limits.
 
 use super::{await_status, create, node_with, read, try_read};
 use crate::transactions::commands::keld;
@@ -47,11 +47,22 @@ fn await_health(node: &TestNode, expected: &str) {
 #[test]
 fn retention_and_compaction_wait_for_declared_pipes_up_to_the_limits() {
     let directory = tempfile::tempdir().expect("a directory");
-    let options = [("log.retention.check.interval.ms", "200"), ("log.initial.task.delay.ms", "0")];
+    let bucket = tempfile::tempdir().expect("a directory");
+    let location = format!("file://{}", bucket.path().display());
+    let options = [
+        ("log.retention.check.interval.ms", "200"),
+        ("log.initial.task.delay.ms", "0"),
+        ("remote.log.storage.system.enable", "true"),
+        ("remote.log.manager.task.interval.ms", "200"),
+        ("keld.remote.location", location.as_str()),
+    ];
     let mut node = node_with(directory.path(), &options);
-    let topics = ["held", "dropped", "named"];
+    let topics = ["held", "tiered", "viewed", "named"];
+    let tiering =
+        "-c remote.storage.enable=true -c keld.remote.roll.ms=1000 -c local.retention.ms=1";
+    run(&node, &format!("topic create tiered --partitions 1 {tiering}"), "");
+    run(&node, "topic create held viewed named --partitions 1", "");
     for topic in topics {
-        run(&node, &format!("topic create {topic} --partitions 1"), "");
         run(&node, &format!("produce -t {topic}"), "1\n");
     }
     run(
@@ -60,12 +71,16 @@ fn retention_and_compaction_wait_for_declared_pipes_up_to_the_limits() {
         "",
     );
     run(&node, "produce -t rows -K |", "a|1\nb|2\n");
-    for topic in ["held", "dropped", "rows"] {
+    for topic in ["held", "tiered", "rows"] {
         create(&node, topic, &[&format!("from={topic}"), &format!("to={topic}-copy")]);
     }
-    for topic in ["held", "dropped", "rows"] {
+    for topic in ["held", "tiered", "rows"] {
         pause(&node, topic);
     }
+
+    // No server runs this view.
+    keld(&node, &["sql", "create stream waiting as select _offset as at from viewed"], "")
+        .expect("created");
 
     // A group that only has the name of a pipe's holds nothing.
     run(&node, "group reset keld-pipe-named named --to 0 --execute --no-strict", "");
@@ -78,12 +93,13 @@ fn retention_and_compaction_wait_for_declared_pipes_up_to_the_limits() {
         run(&node, &format!("config set topic:{topic} retention.ms=1"), "");
     }
     await_values(&node, "named", "");
-    await_health(&node, "retention waits for pipe held");
-    await_health(&node, "retention waits for pipe dropped");
-    assert_eq!(read(&node, "dropped", "%s\n"), ["1", "2", "3"]);
+    for reader in ["pipe held", "pipe tiered", "view waiting"] {
+        await_health(&node, &format!("retention waits for {reader}"));
+    }
+    assert!(read(&node, "tiered", "%s\n").join(" ").ends_with("2 3"));
 
-    run(&node, "pipe delete dropped", "");
-    await_values(&node, "dropped", "");
+    run(&node, "pipe delete tiered", "");
+    await_values(&node, "tiered", "");
     run(&node, "pipe resume held", "");
     await_values(&node, "held-copy", "1 2 3");
     await_values(&node, "held", "");
