@@ -34,7 +34,7 @@ use keld_env::{Env, Monotonic};
 use keld_pipes::change_event::SnapshotMark;
 use keld_pipes::postgres::literal;
 use keld_pipes::postgres_upsert::{TargetTable, ValueRules, new_table};
-use keld_pipes::{Item, PipeDirection, TableStatuses};
+use keld_pipes::{Item, Pipe, PipeDirection, TableStatuses};
 use keld_types::{GroupId, Offset, TopicName, TopicPartition};
 use serde_json::{Value, json};
 
@@ -72,7 +72,7 @@ struct PostgresSink {
     config: PgConfig,
     table: String,
     from: Vec<String>,
-    has_steps: bool,
+    definition: Arc<Pipe>,
     /// The tables of the topics, for messages.
     names: BTreeMap<TopicName, String>,
     connection: Option<PgConnection>,
@@ -139,7 +139,7 @@ impl PostgresSink {
                 PipeDirection::Out { from, .. } => from.clone(),
                 PipeDirection::In { .. } => Vec::new(),
             },
-            has_steps: !ctx.pipe.steps.is_empty(),
+            definition: Arc::clone(&ctx.pipe),
             names: BTreeMap::new(),
             connection: None,
             topics: BTreeMap::new(),

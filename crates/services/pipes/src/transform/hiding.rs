@@ -153,6 +153,16 @@ pub(crate) fn conceal(
     if may_quote { RecordError::Concealed(failed.text.clone()) } else { error }
 }
 
+/// The `mask` among `steps` whose result is the column `name` of a sink's row.
+pub(crate) fn mask_of_column<'a>(steps: &'a [Transform], name: &str) -> Option<&'a Transform> {
+    let masks = |(index, step): &(usize, &Transform)| {
+        let mut fields =
+            step.as_hide().filter(|it| it.mask().is_some()).into_iter().flat_map(|it| &it.fields);
+        fields.any(|field| field.becomes_column(name, &steps[index + 1..]))
+    };
+    steps.iter().enumerate().find(masks).map(|(_, step)| step)
+}
+
 /// Leaves nothing of the record's data in `item`.
 pub(crate) fn withhold(item: &mut Item) {
     item.key = None;

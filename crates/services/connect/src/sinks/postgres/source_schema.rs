@@ -30,7 +30,7 @@ impl PostgresSink {
 
     /// Whether the sink's records have the columns of `source`, because neither pipe has transforms.
     pub(super) fn keeps_columns(&self, source: &CapturedTable) -> bool {
-        !self.has_steps && source.topic.has_same_columns
+        self.definition.steps.is_empty() && source.topic.has_same_columns
     }
 
     /// The table whose changes go to `topic`, with the column names of its copy.

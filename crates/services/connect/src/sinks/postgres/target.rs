@@ -113,6 +113,7 @@ impl PostgresSink {
         let described =
             self.describe(connection, topic, (name, items), (source.as_ref(), &captured));
         let (version, target) = Box::pin(described).await?;
+        self.definition.check_key_columns(&target.keys).map_err(PipeError::config)?;
         let oid = version.oid;
         self.targets
             .insert(topic.clone(), CachedTarget { target: target.clone(), version, snapshot });

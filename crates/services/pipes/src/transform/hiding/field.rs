@@ -242,6 +242,15 @@ impl HiddenField {
         self.paths = paths;
     }
 
+    /// Whether the value is the column `name` of the row after the `later` transforms.
+    pub(super) fn becomes_column(&self, name: &str, later: &[Transform]) -> bool {
+        let follow = |path: FieldPath, (from, to)| path.moved(from, to).unwrap_or(path);
+        let path = renames(later).fold(self.written.clone(), follow);
+        let within = |path: FieldPath, parent| path.within_field(parent).unwrap_or(path);
+        let column = ["payload", "after", "before"].into_iter().fold(path, within);
+        column.0.len() == 1 && column.name(0).is_some_and(|it| it.eq_ignore_ascii_case(name))
+    }
+
     pub(super) fn has_name(&self, names: &[&str]) -> bool {
         self.names.iter().any(|name| names.contains(&name.as_str()))
     }

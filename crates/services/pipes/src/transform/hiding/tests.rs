@@ -180,6 +180,20 @@ fn a_key_is_hidden_unless_that_would_merge_rows() {
 }
 
 #[test]
+fn a_masked_column_cannot_be_the_primary_key_of_a_table() {
+    for (steps, is_taken) in [
+        (&["mask .email"][..], false),
+        (&["mask .after.Email"], false),
+        (&["mask .mail", "rename .mail .email"], false),
+        (&["mask .email", "rename .email .shown"], true),
+        (&["mask .owner.email", "remove .email"], true),
+    ] {
+        let columns = ["id", "email"].map(str::to_owned);
+        assert_eq!(pipe(steps).check_key_columns(&columns).is_ok(), is_taken, "{steps:?}");
+    }
+}
+
+#[test]
 fn a_failed_record_and_its_error_have_no_hidden_value() {
     let failing = "enrich cards by .card as .owner or fail";
     let mut item = keyed(CARD, json!({ "card": CARD, "n": 0 }));

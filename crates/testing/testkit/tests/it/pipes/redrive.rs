@@ -147,6 +147,12 @@ fn each_destination_gets_its_rejected_records_once_and_keeps_newer_values() {
         Ok("pipe postgres processed 1 record\n".into())
     );
     await_rows("1:3 2:0 3:1 4:1 5:9 6:1 7:9");
+
+    // A mask of that key would merge the rows.
+    let masked = postgres.iter().map(String::as_str).chain(["from=t", "step.1=mask .id"]);
+    replace(&node, "postgres", &masked.collect::<Vec<_>>());
+    run(&node, "produce t", "{\"id\":8}\n");
+    await_status(&node, "postgres", "failed", "masks a column of the table's primary key");
 }
 
 #[test]

@@ -84,12 +84,30 @@ fn a_pipe_stops_and_resumes_with_the_permissions_of_its_owner() {
         ("anna-1", "step.1=route salaries if .a", "lacks WRITE on topic salaries"),
         ("anna-2", "errors.topic=salaries", "lacks WRITE on topic salaries"),
         ("anna-3", "step.1=enrich salaries by .a as .b", "lacks READ on topic salaries"),
+        ("anna-7", "step.1=convert salaries-value", "on topic /subjects/salaries-value"),
         ("anna-4", "to=anna-new", "lacks CREATE on topic anna-new"),
     ] {
         let create = words("pipe create -c from=orders -c to=anna-copy --no-strict");
         anna(&[&create[..], &[pipe, "-c", setting]].concat());
         await_status(pipe, "failed", problem);
     }
+
+    // A tenant can redrive its own pipe, but cannot read the key of another's dead letters.
+    let failing = ["-c", "step.1=compute .a = 1", "--no-strict"];
+    let create = words("pipe create other -c from=salaries -c to=backup");
+    keld(&secured.node, &[&create[..], &failing].concat(), "").expect("created");
+    admin("topic create anna-8-errors");
+    admin("acl add anna read -g anna-*");
+    anna(&[&words("pipe create anna-8 -c from=orders -c to=anna-copy")[..], &failing].concat());
+    await_records("anna-8-errors", "1\n2\n");
+    await_records("other-errors", "1\n");
+    let output = anna(&words("topic redrive anna-8-errors --execute"));
+    assert!(output.contains("pipe anna-8 rejected 2 records again"), "{output}");
+    let keys = anna(&words("consume __keld_pipes -o beginning -e -f %k=%s;"));
+    assert!(
+        keys.contains("letter-key/anna-8=\"") && !keys.contains("letter-key/other=\""),
+        "{keys}"
+    );
 
     // A pattern does not match the topics that the owner may not read.
     anna(&words("pipe create anna-6 -c from=sal* -c sink=file -c sink.folder=/unused --no-strict"));
