@@ -54,6 +54,7 @@ class Seed:
         self.excuses = {}
         self.stopped = set()
         self.cleanups = 0
+        self.poisoned = 0
         self.comparisons = 0
         self.failure = None
 
@@ -137,6 +138,7 @@ class Seed:
 
     def poison(self):
         """Sends a record with a secret that fails before it is masked."""
+        self.poisoned += 1
         self.input.poison(is_json=self.steps[0].kind == "compute")
 
     def clean_up(self):
@@ -151,6 +153,8 @@ class Seed:
         self.world.await_cleanup(canary, configs, self.input.close_segments)
 
     def trim(self):
+        if isinstance(self.input, CompactedTopic):
+            self.world.configure(self.input.topic, "cleanup.policy=[compact,delete]")
         self.node.keld("topic", "trim", self.input.topic, "--to", "latest", "--execute")
         for destination in self.destinations:
             # A copy of a table gets a snapshot instead.
@@ -213,9 +217,10 @@ class Seed:
         places = {it.pipe: it.written() for it in self.destinations}
         for pipe in self.excuses:
             errors = self.world.topic_text(f"{pipe}-errors")
-            keys = (line.split(" ")[2] for line in errors.splitlines() if line[:1].isdigit())
-            valid = [key for key in keys if not key or json.loads(key)["id"] not in POISON_KEYS]
-            assert not valid, f"{pipe} has rejected valid records: {errors}"
+            # A dead letter has no key if the key might be a copy of a hidden field.
+            keys = [line.split(" ")[2] for line in errors.splitlines() if line[:1].isdigit()]
+            are_poison = all(json.loads(key)["id"] in POISON_KEYS for key in keys if key)
+            assert are_poison and len(keys) <= self.poisoned, f"{pipe} has rejected: {errors:.900}"
             places[f"{pipe}-errors"] = errors
 
         written = {"middle": self.middle, "source": self.input.topic}.get(self.place)
