@@ -184,12 +184,13 @@ impl Slot {
             });
             let slot = format!(
                 "SELECT database IS NOT DISTINCT FROM current_database(), \
-                 coalesce(to_jsonb(s) ->> 'wal_status', '') FROM pg_replication_slots s \
+                 coalesce(to_jsonb(s) ->> 'wal_status', ''), plugin FROM pg_replication_slots s \
                  WHERE slot_name = {}",
                 literal(&name)
             );
             let slot = control.texts(&slot).await?.pop();
-            if is_own == Some(false) || slot.as_ref().is_some_and(|[is_here, _]| is_here != "t") {
+            if is_own == Some(false) || slot.as_ref().is_some_and(|[is_here, _, _]| is_here != "t")
+            {
                 tracing::warn!(
                     pipe = owner.pipe,
                     owner = label.as_ref().map(|label| &*label.pipe),
@@ -215,7 +216,8 @@ impl Slot {
             };
             let unusable = match &slot {
                 None => Some("the replication slot is gone"),
-                Some([_, status]) if status == "lost" => Some("the slot has lost required WAL"),
+                Some([_, status, _]) if status == "lost" => Some("the slot has lost required WAL"),
+                Some([_, _, plugin]) if plugin != "pgoutput" => Some("the slot has another plugin"),
                 Some(_) if is_restored => Some(RESTORED),
                 Some(_) => None,
             };

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use keld_env::Monotonic;
-use keld_pipes::postgres::{Commit, Migration, WalEffect, WalError, WalMessage, WalReader, quoted};
+use keld_pipes::postgres::{
+    Commit, Migration, WalEffect, WalError, WalMessage, WalPosition, WalReader, quoted,
+};
 use keld_transport::timer;
 
 use super::slot::{RESTORED, wal_end};
@@ -112,7 +114,8 @@ impl Session<'_> {
     /// After a crash, the server can send the transaction again. After a restore it cannot, because
     /// it has reused the LSNs.
     ///
-    /// A slot that is ahead counts as lost, because the server would start there without an error.
+    /// If the slot is ahead, the server would start there without an error, so all tables are read
+    /// again. The slot stays, because it has the later deletes, as after a failover of the cluster.
     async fn check_slot(&mut self) -> Result<Option<Commit>, PipeError> {
         let confirmed = self.slot.confirmed_lsn(&mut self.control).await?;
         let Some(position) = &mut self.checkpoint.position else { return Ok(None) };
@@ -121,18 +124,24 @@ impl Session<'_> {
             position.confirmed = Some(confirmed);
             self.checkpoint.save().await?;
         } else if confirmed > position.reached() {
-            let reason = "the replication slot was recreated, advanced or read by another client";
-            return Err(self.start_over(reason).await);
+            *position = WalPosition::of_new_slot(confirmed);
+            for oid in self.checkpoint.published.clone() {
+                self.checkpoint.request_migration_snapshot(oid);
+            }
+            self.checkpoint.save().await?;
+            let warning = "the replication slot was ahead of the pipe, so all tables are read again; \
+                           the changes in between get no event";
+            self.publications.note(warning.to_owned());
+            return Ok(None);
         }
         Ok(last.filter(|last| last.lsn >= confirmed.max(self.checkpoint.split_lsn)))
     }
 
-    /// Discards the stored WAL position. Returns the error with which the pipe restarts.
-    async fn start_over(&mut self, reason: &str) -> PipeError {
-        let reset = self.checkpoint.reset(reason).await;
-        reset.err().unwrap_or_else(|| {
-            PipeError::unavailable(format!("{reason}: restarting with a new snapshot"))
-        })
+    /// Handles a database that was restored to an earlier state: discards the stored WAL position
+    /// and returns an error, so that the pipe restarts with a new snapshot.
+    async fn restart_after_restore(&mut self) -> Result<bool, PipeError> {
+        self.checkpoint.reset(RESTORED).await?;
+        Err(PipeError::unavailable(format!("{RESTORED}: restarting with a new snapshot")))
     }
 
     /// Reads the table `oid` again if two of its rows may have shared a deferrable key.
@@ -173,7 +182,7 @@ impl Session<'_> {
                 }
             }
             Ok(Some(WalEffect::ReadTable(oid))) => self.repair_shared_key(oid).await?,
-            Err(WalError::Restored) => return Err(self.start_over(RESTORED).await),
+            Err(WalError::Restored) => return self.restart_after_restore().await,
             Err(error) => return Err(PipeError::data(error)),
         }
         Ok(false)
@@ -207,6 +216,10 @@ impl Session<'_> {
         let requests = self.checkpoint.snapshot_requests;
         self.slot.await_release(&self.checkpoint.ctx.worker.env, &mut self.control).await?;
         let expected = self.check_slot().await?;
+        if self.checkpoint.snapshot_requests != requests {
+            return Ok(false);
+        }
+
         let position = self.checkpoint.position.unwrap_or_default();
         let mut reader = WalReader::new(position, expected, end_lsn);
         let mut connection = self.start_replication(reader.start_lsn()).await?;
