@@ -122,8 +122,10 @@ fn each_destination_gets_its_rejected_records_once_and_keeps_newer_values() {
     let constrain = || database.sql("ALTER TABLE t ADD CONSTRAINT small CHECK (n < 9)");
     let allow = || database.sql("ALTER TABLE t DROP CONSTRAINT small");
     constrain();
-    run(&node, "produce t", "{\"id\":4,\"n\":9}\n{\"id\":4,\"n\":1}\n");
+    run(&node, "produce t", "{\"id\":4,\"n\":9}\n");
     await_records(&node, "postgres-errors", 3);
+    // In one batch, the sink would write only the later value.
+    run(&node, "produce t", "{\"id\":4,\"n\":1}\n");
     allow();
     assert!(
         redrive(&node, "postgres", &[]).is_ok_and(|it| it.contains("0 records, and left out 1"))
