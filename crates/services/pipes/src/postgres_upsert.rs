@@ -30,6 +30,9 @@ use crate::change_event::{ChangeKind, SnapshotMark, is_unchanged};
 use crate::pipe_record::{Item, Payload};
 use crate::postgres::{identifier, literal, quoted};
 
+/// The SQLSTATE with which a change fails that has an unchanged TOAST value, and no row to take it from.
+pub const MISSING_ROW: &str = "P0K01";
+
 /// The target table of a `postgres` sink.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TargetTable {
@@ -101,7 +104,9 @@ impl NetChange {
     /// Replaces the row, apart from the `unchanged` columns, which `row` lacks.
     fn replace(&mut self, mut row: Fields, unchanged: Vec<&TargetColumn>) {
         self.unchanged.clear();
-        for TargetColumn { name, .. } in unchanged {
+        for TargetColumn { name, .. } in
+            unchanged.into_iter().filter(|it| it.writable != Writable::Never)
+        {
             match self.row.as_mut().and_then(|earlier| earlier.remove(name)) {
                 Some(value) => drop(row.insert(name.clone(), value)),
                 None => self.unchanged.push(name.clone()),
@@ -447,19 +452,31 @@ impl TargetTable {
         let sets = Some(sent).filter(|it| !it.is_empty()).into_iter().chain(resets);
         let sets = sets.collect::<Vec<_>>().join(", ");
         let (keys, is_same) = (list(&self.keys), self.same_key("r"));
-        // `ON CONFLICT` checks `NOT NULL` before it looks for the row, so it fails on a partial row.
-        if is_partial && !sets.is_empty() {
+        if !is_partial {
+            return statements.push(match &*sets {
+                "" => format!("{insert} ON CONFLICT ({keys}) DO NOTHING"),
+                sets => format!("{insert} ON CONFLICT ({keys}) DO UPDATE SET {sets}"),
+            });
+        }
+
+        statements.push(require_row(&format!(
+            "SELECT FROM {rows} AS r WHERE NOT EXISTS (SELECT FROM {table} AS t WHERE {is_same})"
+        )));
+        if !sets.is_empty() {
             statements
                 .push(format!("UPDATE {table} AS t SET {sets} FROM {rows} AS r WHERE {is_same}"));
         }
-        statements.push(match (is_partial, &*sets) {
-            (true, _) => {
-                format!("{insert} WHERE NOT EXISTS (SELECT FROM {table} AS t WHERE {is_same})")
-            }
-            (false, "") => format!("{insert} ON CONFLICT ({keys}) DO NOTHING"),
-            (false, sets) => format!("{insert} ON CONFLICT ({keys}) DO UPDATE SET {sets}"),
-        });
     }
+}
+
+/// The statement that fails with [`MISSING_ROW`] if the query `missing` has a result.
+fn require_row(missing: &str) -> String {
+    let block = format!(
+        "#variable_conflict use_column\nBEGIN IF EXISTS ({missing}) THEN \
+         RAISE USING ERRCODE = '{MISSING_ROW}', MESSAGE = 'the change lacks an unchanged large \
+         (TOAST) value, and the table has no earlier row that has it'; END IF; END"
+    );
+    format!("DO {}", literal(&block))
 }
 
 /// The JSON text of a primary key, with numbers and booleans as strings. A record key `7` and a field

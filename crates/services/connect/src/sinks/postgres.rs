@@ -329,9 +329,10 @@ impl PostgresSink {
             if is_cached && outcome.is_err() {
                 return connection.rows("ROLLBACK").await.map(|_| None);
             }
-            let Insertion { refused: found, deferred: blocked } = outcome?;
-            // The source table of a log may have been altered since.
-            if is_cached && copy.is_some() && !found.is_empty() {
+            let Insertion { refused: found, deferred: blocked, .. } = outcome?;
+            // A wider column may take the rejected records.
+            let may_evolve = copy.is_some() || self.own_tables.contains(topic);
+            if is_cached && may_evolve && !found.is_empty() {
                 return connection.rows("ROLLBACK").await.map(|_| None);
             }
 

@@ -185,6 +185,11 @@ impl Type {
         }
     }
 
+    /// Whether only a schema gives a field this type, and it has a narrower one of the same kind.
+    pub fn is_declared_size(self) -> bool {
+        matches!(self.id, INTEGER | BIGINT | DOUBLE | TIME | TIMESTAMP | TIMESTAMP_WITH_ZONE)
+    }
+
     /// Whether this type differs from `other`, and holds all of its values unchanged.
     pub fn is_wider_than(self, other: Self) -> bool {
         match (other.id, self.id) {

@@ -9,7 +9,7 @@
 use serde_json::Value;
 
 use super::envelope::{self, Fields};
-use super::{TargetColumn, TargetTable, Writable, assignments};
+use super::{TargetColumn, TargetTable, Writable, assignments, require_row};
 use crate::change_event::source_lsn;
 use crate::pipe_record::Item;
 use crate::postgres::{HAS_UNCHANGED, NEW_KEY, OLD_KEY, identifier, literal, quoted};
@@ -114,6 +114,9 @@ impl TargetTable {
              event of its old key, which supplies its TOAST values, has not arrived'; END IF; END"
         );
         statements.push(format!("DO {}", literal(&wait)));
+        statements.push(require_row(&format!(
+            "SELECT FROM keld_moved_rows WHERE change = {id} AND content IS NULL"
+        )));
         let mut names = self.writable_names(&row);
         let unmark = self.unmark(std::iter::once(&row));
         let sent = self.rows(&names, vec![row.into()]);

@@ -3,6 +3,8 @@
 //! The columns are the fields of the records. A column's type comes from the source table, or else
 //! from the record's Kafka Connect or Avro schema, or else from its JSON values.
 
+use std::collections::BTreeSet;
+
 use keld_schemas::{Detail, Node, TypeTree};
 use serde_json::Value;
 
@@ -86,6 +88,18 @@ pub fn columns_for(items: &[Item], source: &[Column]) -> Vec<Column> {
         name,
     };
     types.into_iter().map(column).collect()
+}
+
+/// The names of the fields for which one of `items` has a value other than null.
+pub fn fields_with_values(items: &[Item]) -> BTreeSet<String> {
+    let mut names = BTreeSet::new();
+    for item in items {
+        let Ok(Operation::Upsert(row, _)) = envelope::operation(item) else { continue };
+        let sent =
+            row.into_iter().filter(|it| !it.1.is_null() && !item.absent_fields.contains(&it.0));
+        names.extend(sent.map(|(name, _)| name));
+    }
+    names
 }
 
 /// Returns the index and the error of each record in `items` that cannot be parsed as a row or a

@@ -44,7 +44,7 @@ fn statements(items: &[Item]) -> Vec<String> {
 
 #[test]
 fn changes_to_the_same_key_are_merged() {
-    let sql = statements(&[
+    let mut sql = statements(&[
         item(json!({ "id": 1 }), json!({ "note": "old", "day": 1 })),
         item(json!(1), json!({ "note": "it's" })),
         item(json!({ "id": 2 }), json!({ "op": "c", "after": { "id": 2, "note": "x" } })),
@@ -53,6 +53,7 @@ fn changes_to_the_same_key_are_merged() {
         item(json!({ "id": 3 }), Value::Null),
         item(json!({ "id": 3 }), json!({ "note": UNCHANGED })),
     ]);
+    assert!(sql.remove(2).contains(MISSING_ROW), "a partial row needs an earlier one");
     assert_eq!(
         sql,
         [
@@ -64,9 +65,6 @@ fn changes_to_the_same_key_are_merged() {
              ON CONFLICT (id) DO UPDATE SET note = excluded.note, day = DEFAULT",
             "UPDATE shop.orders AS t SET day = DEFAULT \
              FROM (SELECT id FROM json_to_recordset('[{id:3}]') AS j (id int)) AS r WHERE t.id = r.id",
-            "INSERT INTO shop.orders (id) OVERRIDING SYSTEM VALUE SELECT id \
-             FROM (SELECT id FROM json_to_recordset('[{id:3}]') AS j (id int)) \
-             AS r WHERE NOT EXISTS (SELECT FROM shop.orders AS t WHERE t.id = r.id)",
         ]
     );
 }

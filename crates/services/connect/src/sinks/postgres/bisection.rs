@@ -1,9 +1,12 @@
 //! Writes the records of a batch, and finds those that the database rejects.
 
 use keld_pipes::Item;
+use keld_pipes::change_event::SnapshotMark;
 use keld_pipes::postgres::literal;
-use keld_pipes::postgres_upsert::{TargetTable, UpsertError};
+use keld_pipes::postgres_upsert::{MISSING_ROW, TargetTable, UpsertError};
+use keld_types::TopicName;
 
+use crate::input_tables::InputTables;
 use crate::pipe_error::PipeError;
 use crate::postgres::PgConnection;
 
@@ -28,6 +31,18 @@ pub(super) struct Insertion {
     pub(super) refused: Vec<(usize, String)>,
     /// The first record that must wait. No later record was written.
     pub(super) deferred: Option<(usize, PipeError)>,
+    /// The snapshot that a refused record follows, if it needs a row that the table lacks.
+    incomplete_snapshot: Option<i64>,
+}
+
+impl Insertion {
+    /// Asks the source of `topic` for a snapshot, if only that can supply a row that a record needs.
+    pub(super) fn request_missing_rows(&self, sources: &InputTables, topic: &TopicName) {
+        let source = sources.known(topic.as_str()).filter(|it| !it.captured.topic.lacks_snapshot);
+        if let Some(after) = source.and(self.incomplete_snapshot) {
+            sources.request_snapshot(topic.as_str(), after);
+        }
+    }
 }
 
 impl Deferral {
@@ -75,6 +90,7 @@ pub(super) async fn insert(
     deferral: Deferral,
 ) -> Result<Result<Insertion, PipeError>, PipeError> {
     let mut refused: Vec<(usize, String)> = Vec::new();
+    let mut incomplete_snapshot = None;
     // A stack of the ranges that remain to be written.
     let mut left = vec![(0, items)];
     while let Some((place, items)) = left.pop() {
@@ -115,7 +131,10 @@ pub(super) async fn insert(
             if deferral.applies(connection, target, &reason).await? {
                 refused.retain(|(index, _)| *index < place);
                 let deferred = Some((place, reason));
-                return Ok(Ok(Insertion { refused, deferred }));
+                return Ok(Ok(Insertion { refused, deferred, incomplete_snapshot }));
+            }
+            if reason.sqlstate() == MISSING_ROW {
+                incomplete_snapshot = Some(SnapshotMark::of(&item.headers).id);
             }
             refused.push((place, explain_rejection(target, item, &reason)));
             continue;
@@ -124,5 +143,5 @@ pub(super) async fn insert(
         left.push((place + first.len(), second));
         left.push((place, first));
     }
-    Ok(Ok(Insertion { refused, deferred: None }))
+    Ok(Ok(Insertion { refused, deferred: None, incomplete_snapshot }))
 }

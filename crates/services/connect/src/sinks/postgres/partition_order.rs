@@ -47,6 +47,7 @@ impl PostgresSink {
             Ok(insertion) => insertion,
             Err(error) => return Ok(Err(error)),
         };
+        insertion.request_missing_rows(&self.sources, topic);
         if let Some((index, reason)) = insertion.refused.iter().min().filter(|_| is_copy) {
             return Ok(Err(PipeError::data(format!(
                 "offset {} of {partition} was rejected: {reason}; correct the table, or correct the \

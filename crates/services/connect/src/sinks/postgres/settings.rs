@@ -45,7 +45,7 @@ pub(super) const KIND: Kind = Kind {
             name: "auto.evolve",
             default: Some("created"),
             form: SettingType::Word(&["true", "false", "created", "auto"]),
-            about: "whether to add, widen and rename columns as in the table of a postgres or mysql source; created is true for the tables that the pipe created; auto is true for all tables if sink.auto.create is, unless the copy has only offsets in keld_offsets",
+            about: "whether to add, widen and rename columns as in the table of a postgres or mysql source, or in the records of a table that the pipe created; created is true for the tables that the pipe created; auto is true for all tables if sink.auto.create is, unless the copy has only offsets in keld_offsets",
         },
         Setting {
             name: "auto.alter",

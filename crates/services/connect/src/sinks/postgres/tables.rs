@@ -119,8 +119,8 @@ pub(super) async fn version(
     }))
 }
 
-/// Returns the statement that adds the `wanted` columns of the `source` table to `table`, and widens
-/// its `columns` to the source's types, or `None` if there is nothing to do.
+/// Returns the statement that adds the `wanted` columns to `table`, and widens its `columns` to the
+/// types of the `source` table, or else of the records' schema. `None` if there is nothing to do.
 pub(super) async fn alter_statement(
     connection: &mut PgConnection,
     table: &str,
@@ -132,12 +132,16 @@ pub(super) async fn alter_statement(
     let mut types = Vec::new();
     for wanted in wanted {
         let captured = source.iter().find(|it| it.name == wanted.name);
-        let is_wider =
-            |it: &TargetColumn| captured.is_some_and(|from| from.of.is_wider_than(it.of));
+        let is_wider = |it: &TargetColumn| match captured {
+            Some(from) => from.of.is_wider_than(it.of),
+            None => {
+                source.is_empty() && wanted.of.is_declared_size() && wanted.of.is_wider_than(it.of)
+            }
+        };
         let name = identifier(&wanted.name);
         actions.push(match columns.iter().find(|column| column.name == wanted.name) {
             // The source table may have lost the column since these records were written.
-            None if !source.is_empty() => {
+            None => {
                 check_name(table, &wanted.name)?;
                 format!("ADD COLUMN IF NOT EXISTS {name}")
             }

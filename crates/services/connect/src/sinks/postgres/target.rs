@@ -107,6 +107,12 @@ impl PostgresSink {
             if let Some(source) = source.as_ref().filter(|it| self.keeps_columns(it)) {
                 wanted.retain(|it| !source.lost_columns.contains_key(&it.name));
             }
+            // Without a description, records shape only a table that they have created.
+            if captured.is_empty() {
+                let is_own = self.own_tables.contains(topic);
+                let sent = new_table::fields_with_values(if is_own { items } else { &[] });
+                wanted.retain(|it| sent.contains(&it.name));
+            }
             self.evolve(connection, topic, &name, (&captured, wanted)).await?;
         }
 

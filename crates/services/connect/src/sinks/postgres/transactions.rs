@@ -14,6 +14,7 @@ use keld_types::{Offset, TopicName, TopicPartition};
 use super::PostgresSink;
 use super::bisection::{Deferral, insert};
 use super::copy_state::LockedCopy;
+use crate::input_tables::InputTables;
 use crate::ordered_sink::rejection;
 use crate::pipe_error::PipeError;
 use crate::postgres::PgConnection;
@@ -178,7 +179,8 @@ impl PostgresSink {
             self.prepare_copy(connection, (copy, &mut target), topic, items).await?;
         }
         let may_sweep = target.has_marks && self.deletes_stale_rows(topic);
-        let has_swept = write_all(connection, &target, (topic, items), may_sweep).await?;
+        let has_swept =
+            write_all(connection, (&target, &self.sources), (topic, items), may_sweep).await?;
         if let Some(copy) = &mut copy {
             copy.state.is_blocked |= has_swept;
             copy.state.is_complete |= has_swept;
@@ -192,7 +194,7 @@ impl PostgresSink {
 /// snapshot has not written deletes all those rows. Returns whether that happened.
 async fn write_all(
     connection: &mut PgConnection,
-    target: &TargetTable,
+    (target, sources): (&TargetTable, &InputTables),
     (topic, mut items): (&TopicName, &[Item]),
     may_sweep: bool,
 ) -> Result<bool, TransactionError> {
@@ -201,6 +203,7 @@ async fn write_all(
         let deferral = if may_sweep && !has_swept { Deferral::StaleRows } else { Deferral::Never };
         let outcome = insert(connection, target, items, deferral).await?;
         let outcome = outcome.map_err(TransactionError::UnfitTable)?;
+        outcome.request_missing_rows(sources, topic);
         check_refused(topic, items, outcome.refused)?;
 
         let Some((index, _)) = outcome.deferred else { return Ok(has_swept) };

@@ -1,7 +1,7 @@
 //! PostgreSQL CDC while the database and the node are killed.
 
 use super::postgres_fixture::{Database, PASSWORD};
-use super::{create, node, try_read};
+use super::{await_status, create, node, try_read};
 use crate::transactions::commands::keld;
 use keld_testkit::eventually;
 use serde_json::Value;
@@ -109,20 +109,16 @@ fn cdc_captures_every_change_across_kills() {
     let each = [("c", 10 * ROUNDS), ("d", 3 * ROUNDS), ("r", ROWS), ("u", 5 * ROUNDS)];
     let each = each.map(|(op, count)| (op.to_owned(), count));
     assert_eq!(counts, each.into(), "each change once");
-    let expected = database.sql("SELECT * FROM orders WHERE id <> 7 ORDER BY id");
+    await_status(&node, "copy", "failed", "violates check constraint");
+    database.script("copy", "ALTER TABLE orders DROP CONSTRAINT orders_id_check");
+    for command in ["pause", "resume"] {
+        keld(&node, &["pipe", command, "copy"], "").expect("its backoff ends");
+    }
+    let expected = database.sql("SELECT * FROM orders ORDER BY id");
     eventually("the copy says the same", || {
         let copy = database.ask_in("copy", "SELECT * FROM orders ORDER BY id")?;
         (copy == expected).then_some(()).ok_or(format!("{} rows", copy.lines().count()))
     });
-    let letters = eventually("what the copy refuses is kept", || {
-        let letters = try_read(&node, "copy-errors", "%s\n%h\n")?;
-        if letters.is_empty() { Err("nothing yet".to_owned()) } else { Ok(letters) }
-    });
-    assert!(letters.iter().any(|it| it.contains("violates check constraint")), "{letters:?}");
-    assert!(
-        letters.iter().all(|it| it.contains("\"id\":7") || it.contains("check")),
-        "{letters:?}"
-    );
 
     // Add a column that the copy initially lacks.
     let change =

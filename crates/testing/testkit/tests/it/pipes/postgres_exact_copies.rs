@@ -85,6 +85,8 @@ fn plain_records_are_stored_exactly_or_stop_only_their_table() {
     send("eu.goods", "1|{\"id\":1,\"item\":\"lamp\"}\n");
     send("us.goods", "1|{\"id\":1,\"item\":\"desk\"}\n");
     await_rows(&database, "TABLE eu_goods UNION ALL TABLE us_goods", "1|lamp 1|desk");
+    send("eu.goods", "2|{\"id\":2,\"price\":1.5,\"unset\":null}\n");
+    await_rows(&database, "TABLE eu_goods ORDER BY id", "1|lamp| 2||1.5");
     send("people", "1|{\"city\":\"Oslo\",\"level\":5}\n");
     await_rows(&database, "TABLE people", "1|Oslo|5|");
     send("asia.people", "1|{\"city\":\"Pune\"}\n");
@@ -142,7 +144,11 @@ fn plain_records_are_stored_exactly_or_stop_only_their_table() {
     send("us.goods", "1|{\"id\":1,\"item\":\"sofa\"}\n");
     send("people", "3|{}\n");
     await_stop("us.goods", "have both written to table goods");
-    await_rows(&database, "SELECT item, (SELECT count(*) FROM people) FROM goods", "lamp|3");
+    await_rows(
+        &database,
+        "SELECT item, (SELECT count(*) FROM people) FROM goods WHERE id = 1",
+        "lamp|3",
+    );
 }
 
 #[test]
@@ -192,6 +198,14 @@ fn a_copy_behind_a_pooler_follows_lost_columns_and_names_and_keeps_its_own() {
     await_rows(database, "TABLE guests", "1|");
     await_rows(database, "SELECT *, to_regclass('old') FROM new", "1|1|");
     await_table(&test.node, ("copy", "public.gone"), "failed", "was dropped");
+
+    // A change lacks the large value of a row that the copy lacks too, so the sink gets a snapshot.
+    database.sql("CREATE TABLE notes (id int PRIMARY KEY, n int, body text); ALTER TABLE notes ALTER body SET STORAGE EXTERNAL");
+    database.sql("INSERT INTO notes VALUES (1, 1, repeat('x', 5000))");
+    test.await_copies(&["notes"]);
+    database.script("copy", "DELETE FROM notes");
+    database.sql("UPDATE notes SET n = 2");
+    test.await_copies(&["notes"]);
 
     // The rows cannot get a key that they never had, so the copy's own values would be lost.
     database.sql("ALTER TABLE users DROP CONSTRAINT users_pkey, ADD code serial PRIMARY KEY");
