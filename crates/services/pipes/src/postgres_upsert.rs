@@ -293,7 +293,8 @@ impl TargetTable {
         let checked =
             column.check_nanoseconds(Node { value: count.as_ref().unwrap_or(&value), types });
         // A text column keeps the nanoseconds.
-        let value = count.filter(|_| column.spells_times()).unwrap_or(value);
+        let count = count.filter(|_| column.of.is_text());
+        let value = count.and_then(|it| envelope::with_nanoseconds(&value, &it)).unwrap_or(value);
 
         checked.and_then(|()| column.cell(value, types)).map_err(|inexact| {
             let is_event = envelope::event(item).is_ok_and(|it| it.kind != ChangeKind::Plain);

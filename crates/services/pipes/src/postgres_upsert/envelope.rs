@@ -56,6 +56,14 @@ pub(super) fn nanosecond_count(item: &Item, name: &str, node: Node<'_>) -> Optio
     undecoded_event(item).ok()?.row.get(name).cloned()
 }
 
+/// The `text` of a time with all nine fractional digits of its `count`, if six do not suffice.
+pub(super) fn with_nanoseconds(text: &Value, count: &Value) -> Option<Value> {
+    let nanos = count.as_i64()?.rem_euclid(1_000_000_000);
+    // Infinity has no time of day.
+    let seconds = text.as_str()?.split('.').next().filter(|it| it.contains(':'))?;
+    (nanos % 1000 != 0).then(|| format!("{seconds}.{nanos:09}").into())
+}
+
 /// The columns whose values only look like placeholders. This parses the record again.
 pub(super) fn literals(item: &Item) -> LiteralColumns {
     event(item).map(|it| LiteralColumns::of_record(&it.source, &item.headers)).unwrap_or_default()

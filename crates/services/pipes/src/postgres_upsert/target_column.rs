@@ -170,7 +170,7 @@ impl TargetColumn {
         self.source.filter(|source| source.is_temporal() && self.of.is_temporal())
     }
 
-    pub(super) fn spells_times(&self) -> bool {
+    fn spells_times(&self) -> bool {
         self.rules.uses_logical_types && self.of.is_text()
     }
 

@@ -170,7 +170,7 @@ fn a_time_that_loses_nanoseconds_stops_an_exact_table() {
         let mut table = target();
         table.columns[2].of = Type::of(25);
         table.columns[2].rules.uses_logical_types = true;
-        assert!(format!("{:?}", table.sql(&[record]).expect("text")).contains(".123456789"));
+        assert!(table.sql(&[record]).expect("text").concat().contains(":20.123456789"));
     }
 }
 
