@@ -2,8 +2,9 @@
 
 use super::{await_status, create, node_with, read, try_read};
 use crate::transactions::commands::keld;
-use keld_testkit::{TestNode, eventually};
+use keld_testkit::{TestNode, eventually, setup};
 use serde_json::Value;
+use std::process::Command;
 
 /// Runs a command whose arguments have no spaces.
 #[track_caller]
@@ -39,7 +40,10 @@ pub(super) fn pause(node: &TestNode, pipe: &str) {
 #[track_caller]
 fn await_health(node: &TestNode, expected: &str) {
     eventually(expected, || {
-        let report = keld(node, &["cluster", "health"], "").unwrap_or_else(|error| error);
+        // The command exits with 1 for the view without a server.
+        let mut command = Command::new(setup::keld_binary().expect("the binary"));
+        let output = command.args(["cluster", "health", "-b", &node.bootstrap()]).output();
+        let report = String::from_utf8(output.expect("it runs").stdout).expect("text");
         report.contains(expected).then_some(()).ok_or(report)
     });
 }
