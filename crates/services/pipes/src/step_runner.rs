@@ -366,6 +366,12 @@ impl StepRunner {
         let of_key = || steps.new_key(change.row_of_key(input.key.clone()), false);
         // A topic may have no earlier record of the key, and then neither has the target.
         let absent = || keys.is_some_and(|it| it.is_complete).then_some(None);
+        // The end of a repeated snapshot removes all earlier rows, whatever their keys are.
+        let mark = SnapshotMark::of(&input.headers);
+        let has_looked = keys.is_some() || steps.pipe.is_database_source();
+        let is_replaced =
+            mark.id > 0 && (change.is_snapshot_row() || !mark.is_complete && has_looked);
+        let absent = || absent().or(is_replaced.then_some(None));
 
         remembered().or_else(of_old_row).or_else(of_key).or_else(absent).ok_or_else(|| {
             let step = steps.pipe.steps.iter().rfind(|step| step.changes_key());

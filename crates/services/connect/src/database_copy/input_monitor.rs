@@ -87,13 +87,16 @@ impl InputMonitor<'_> {
                 warnings.push(reason);
             }
 
-            let Some(table) = table.filter(|_| pipe.writes_copies()) else { continue };
+            let Some(table) = table else { continue };
             if tables.awaits_snapshot(topic, &table) {
                 let store =
                     self.store.get_or_insert_with(|| PipeStore::without_statuses(&worker.client));
                 if let Err(error) = Box::pin(request_repair(store, topic, &table)).await {
                     warnings.push(format!("{topic} cannot be read again, because {error}"));
                 }
+            }
+            if !pipe.writes_copies() {
+                continue;
             }
             let (state, reason) = match table.captured.is_snapshot_open {
                 _ if is_missing => (TableState::Behind, "its topic does not exist"),

@@ -26,6 +26,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use keld_env::{Clock, Monotonic};
+use keld_pipes::change_event::SnapshotMark;
 use keld_pipes::postgres::OLD_KEY;
 use keld_pipes::{Item, Kind, Payload, RecordKind, Setting, SettingType, timestamps};
 use keld_transport::https::{Endpoint, HttpResponse, Request};
@@ -38,7 +39,7 @@ use self::api::{SearchApi, url_of};
 use self::cuts::Cuts;
 use self::document_ids::{DocumentIds, IdMode, Target};
 use self::sweep::{Progress, Sweep};
-use self::unchanged_values::fill;
+use self::unchanged_values::{fill, newest_snapshot, request_snapshot};
 use super::http::{HEADER, endpoint, head, retriable, summary, value};
 use crate::connector_traits::{
     Batch, Review, Sink, SinkContext, SinkFuture, SinkKind, WriteOutcome,
@@ -113,12 +114,12 @@ const NEEDS_CREATE: &str = "op_type of create";
 const SWEEP_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// How long the insert of a key change waits for its delete, which has its unchanged values.
-const KEY_CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
+const KEY_CHANGE_TIMEOUT: Duration = Duration::from_secs(15);
 
-const AWAITS_OLD_KEY: &str = "another partition has the delete event of this key change";
+const AWAITS_VALUES: &str = "an earlier record may have the unchanged large values of this one";
 
-const UNKNOWN_VALUE: &str = "the change lacks an unchanged large value, and no document has it: \
-    run `keld pipe resync`, and set REPLICA IDENTITY FULL if a step selects the rows";
+const AWAITS_SNAPSHOT: &str =
+    "no document has an unchanged large value, so the table is read again";
 
 /// The positions of records, each with the reason why it goes to the dead-letter topic.
 type Refused = Vec<(usize, String)>;
@@ -420,16 +421,32 @@ impl OpenSearchSink {
             let (mut actions, mut refused) = self.indexer.actions(ids, &mut cuts, items);
             let unknown = Box::pin(fill(&mut self.api, ids, items, &mut actions)).await?;
 
-            let now = self.indexer.clock.monotonic();
-            let moved = unknown.iter().find(|at| items[**at].header(OLD_KEY.as_bytes()).is_some());
-            if let Some(&position) = moved {
-                let offset = items[position].offset;
-                state.waiting.take_if(|(awaited, _)| *awaited != offset);
-                if now < state.waiting.get_or_insert((offset, now)).1 + KEY_CHANGE_TIMEOUT {
-                    deferred = Some((position, AWAITS_OLD_KEY.to_owned()));
-                    items = &items[..position];
-                    continue;
+            let topic = batch.partition.topic.as_str();
+            let mut snapshot = None;
+            if !unknown.is_empty() {
+                snapshot = Box::pin(newest_snapshot(&self.api.ctx, topic)).await?;
+            }
+            // If a later snapshot has the whole row, the record is skipped.
+            let blocked = unknown
+                .into_iter()
+                .find(|at| SnapshotMark::of(&items[*at].headers).id >= snapshot.unwrap_or(0));
+            if let Some(position) = blocked {
+                let item = &items[position];
+                let now = self.indexer.clock.monotonic();
+                state.waiting.take_if(|(awaited, _)| *awaited != item.offset);
+                let since = state.waiting.get_or_insert((item.offset, now)).1;
+                let is_moved = item.header(OLD_KEY.as_bytes()).is_some();
+                let mut reason = AWAITS_VALUES;
+                // The records before it are written first, so that an error does not hold them back.
+                if item.offset == items[0].offset
+                    && (!is_moved || now >= since + KEY_CHANGE_TIMEOUT)
+                {
+                    request_snapshot(&self.api.ctx, item, topic, snapshot)?;
+                    reason = AWAITS_SNAPSHOT;
                 }
+                deferred = Some((position, reason.to_owned()));
+                items = &items[..position];
+                continue;
             }
 
             let stream_count = self.indexer.data_streams.len();
@@ -438,7 +455,6 @@ impl OpenSearchSink {
                 continue;
             }
             refused.extend(applied?);
-            refused.extend(unknown.into_iter().map(|at| (at, UNKNOWN_VALUE.to_owned())));
             state.cuts = cuts;
             let note = state.cuts.note();
             return Ok(WriteOutcome { note, refused, deferred, ..WriteOutcome::default() });

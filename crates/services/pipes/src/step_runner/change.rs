@@ -56,6 +56,10 @@ impl Change {
         self.event.is_some()
     }
 
+    pub(super) fn is_snapshot_row(&self) -> bool {
+        self.envelope()["op"] == "r"
+    }
+
     fn envelope(&self) -> &Value {
         self.event.as_ref().map_or(&Value::Null, |event| payload(event.node().value))
     }

@@ -193,6 +193,9 @@ fn key_deletes_the_new_key_and_a_changed_one_or_stops() {
     for unknown in [event("u", "", "b"), event("d", "key only", ""), tombstone()] {
         assert!(matches!(pipe.carry(unknown), Err(UnknownKey::NoOldRow { .. })));
     }
+    let mut row = event("r", "", "c");
+    row.headers.push((SNAPSHOT.into(), Some("7".into())));
+    assert_eq!(pipe.run(row), "in:r:c");
     let mut partly = copier(&["compute .k = concat(.after.id, .after.c)", "key .k"]);
     assert!(partly.carry(event("d", "key only", "")).is_err());
 

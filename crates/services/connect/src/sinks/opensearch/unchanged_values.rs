@@ -2,11 +2,12 @@
 //!
 //! A key change is a delete and an insert, which may be in different partitions. The delete first
 //! copies the document to the new key, and the insert waits for that copy.
+//! If no document has the values, as when a row begins to match a `filter`, only a snapshot does.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use keld_pipes::Item;
-use keld_pipes::change_event::{LiteralColumns, is_unchanged, payload, payload_mut};
+use keld_pipes::change_event::{LiteralColumns, ORDER, is_unchanged, payload, payload_mut};
 use keld_pipes::postgres::{HAS_UNCHANGED, NEW_KEY};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -14,6 +15,7 @@ use serde_json::{Value, json};
 use super::actions::{Action, DocumentName, Operation};
 use super::api::SearchApi;
 use super::document_ids::DocumentIds;
+use crate::connector_traits::SinkContext;
 use crate::pipe_error::PipeError;
 
 /// The documents per request. Each has a large value, and the response has a size limit.
@@ -52,13 +54,16 @@ fn unchanged_columns(document: &Value, item: &Item) -> Vec<String> {
 
 /// The document that needs the values of the one which `action` deletes.
 fn successor(action: &Action, item: &Item, ids: &DocumentIds) -> Option<DocumentName> {
-    item.header(HAS_UNCHANGED.as_bytes())?;
+    // Debezium does not say whether the insert lacks values.
+    if item.header(ORDER.as_bytes()).is_some() {
+        item.header(HAS_UNCHANGED.as_bytes())?;
+    }
     let id = ids.of_key(&item.topic, item.header(NEW_KEY.as_bytes())?);
     Some(DocumentName { id, index: action.document.index.clone() })
 }
 
 /// Completes the `actions` for `items`. Removes those whose values no document has, and returns
-/// their positions.
+/// their positions, unless a later one replaces them.
 pub(super) async fn fill(
     api: &mut SearchApi,
     ids: &DocumentIds,
@@ -80,7 +85,7 @@ pub(super) async fn fill(
 
     // The earlier actions of the batch have not been sent, so they are applied to `stored`.
     let mut stored = read(api, &Vec::from_iter(needed.iter().cloned())).await?;
-    let mut unknown = Vec::new();
+    let mut unknown: Vec<(usize, DocumentName)> = Vec::new();
     for mut action in std::mem::take(actions) {
         let Some(item) = items.get(action.position) else { continue };
         match &mut action.operation {
@@ -88,7 +93,7 @@ pub(super) async fn fill(
                 let old = stored.get(&action.document).map_or(&Value::Null, row);
                 let columns = unchanged_columns(source, item);
                 if columns.iter().any(|name| old.get(name).is_none()) {
-                    unknown.push(action.position);
+                    unknown.push((action.position, action.document));
                     continue;
                 }
                 let value = payload_mut(source);
@@ -111,9 +116,39 @@ pub(super) async fn fill(
             }
             _ => {}
         }
+        // A batch that is sent again no longer finds the documents that its end has deleted.
+        unknown.retain(|(_, document)| *document != action.document);
         actions.push(action);
     }
-    Ok(unknown)
+    Ok(unknown.into_iter().map(|(position, _)| position).collect())
+}
+
+/// The ID of the newest snapshot in `topic`, if one of Keld's sources writes it.
+pub(super) async fn newest_snapshot(
+    ctx: &SinkContext,
+    topic: &str,
+) -> Result<Option<i64>, PipeError> {
+    ctx.tables.refresh_if_allowed(&ctx.worker.client).await?;
+    Ok(ctx.tables.known(topic).map(|table| table.captured.snapshot))
+}
+
+/// Asks for a snapshot after the `newest`, because no document has the unchanged values of `item`.
+pub(super) fn request_snapshot(
+    ctx: &SinkContext,
+    item: &Item,
+    topic: &str,
+    newest: Option<i64>,
+) -> Result<(), PipeError> {
+    let after = newest.ok_or_else(|| {
+        PipeError::data(format!(
+            "offset {} of {topic}-{} lacks an unchanged large value, which no document has: remove \
+             its column with a step, or pause the pipe, run `keld group skip`, and have the source \
+             read the table again",
+            item.offset, item.partition
+        ))
+    })?;
+    ctx.tables.request_snapshot(topic, after);
+    Ok(())
 }
 
 /// The sources of those `documents` that exist.

@@ -247,6 +247,6 @@ fn a_snapshot_gives_way_to_ddl_and_is_repeated() {
         "SELECT count(*) = 1 FROM pg_stat_activity WHERE query LIKE 'SELECT * FROM %large%'",
     );
     test.database.sql("TRUNCATE large; INSERT INTO large VALUES (0)");
-    test.await_events("db.public.large", "r0");
+    test.await_events("db.public.large", "tnull r0");
     assert!(test.node.output().contains("snapshot of public.large postponed"));
 }

@@ -317,6 +317,18 @@ fn opensearch_equals_its_table_after_truncations_snapshots_and_unchanged_values(
     await_equal("the index", &3, || Ok(documents("flat")?.len()));
     test.keld(&["pipe", "resync", "public.users"]);
     compare();
+
+    // A row that begins to match lacks its large value, which only a snapshot has.
+    test.database.sql("UPDATE users SET doc = repeat('x', 9000) WHERE id = 31");
+    let settings = [&common[..], &["sink.index=polish"]].concat();
+    create_with(
+        &test.node,
+        "polish",
+        &settings,
+        &["filter .after.country = PL and .after.id > 30"],
+    );
+    test.database.sql("UPDATE users SET country = 'PL' WHERE id = 31");
+    await_equal("polish", &vec!["m31|xxxxxxxxx".to_owned()], || documents("polish"));
     test.assert_no_dead_letters();
 
     for topic in ["Orders", "orders"] {
