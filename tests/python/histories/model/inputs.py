@@ -108,7 +108,6 @@ class CompactedTopic(Input):
         """Gives new rows one more field."""
         name = f"extra{len(self.extra_columns)}"
         self.extra_columns[name] = self.random.choice([7, "text", True])
-        return "new field"
 
     def poison(self, is_json):
         key = self.random.choice(POISON_KEYS)
@@ -215,7 +214,6 @@ class Table(Input):
         }[kind]
         self.statements.append(f"ALTER TABLE people {action}")
         self.apply()
-        return kind
 
     def apply(self):
         if self.random.random() < 0.5:

@@ -13,7 +13,7 @@ from .steps import HIDING, output_of, random_steps
 
 # Parts of the advice with which a pipe stops.
 GAP = "--accept-gaps"
-NO_COLUMN = "has no column"
+NO_LARGE_VALUE = "lacks an unchanged large"
 
 COMPACTION = "delete.retention.ms=1,min.cleanable.dirty.ratio=0,segment.ms=100"
 RETENTION = "retention.ms=100,segment.ms=100"
@@ -93,7 +93,15 @@ class Seed:
             steps = self.steps_at("sinks") + destination.own_steps()
             self.create_pipe(destination.pipe, {"from": topic} | destination.settings(), steps)
             self.destinations.append(destination)
+            if destination.IS_TABLE and self.may_lose_large_values():
+                self.excuses[destination.pipe].add(NO_LARGE_VALUE)
         self.compare()
+
+    def may_lose_large_values(self):
+        """Whether a row can enter a filter without its TOAST value, out of a snapshot's reach."""
+        has_filter = any(step.kind == "filter" for step in self.steps)
+        omits_values = isinstance(self.input, Table) and not self.input.has_old_rows
+        return self.place == "middle" and has_filter and omits_values
 
     def control(self, pipe, action):
         self.note(f"{action} {pipe}")
@@ -132,9 +140,7 @@ class Seed:
         self.input.truncate()
 
     def migrate(self):
-        if self.input.migrate() == "new field":
-            # Plain JSON does not say which type a new column should have.
-            self.excuse(Postgres, NO_COLUMN)
+        self.input.migrate()
 
     def poison(self):
         """Sends a record with a secret that fails before it is masked."""
@@ -163,11 +169,6 @@ class Seed:
                 self.excuses[destination.pipe].add(GAP)
         if self.place == "middle":
             self.excuses[self.middle].add(GAP)
-
-    def excuse(self, kind, reason):
-        for destination in self.destinations:
-            if type(destination) is kind:
-                self.excuses[destination.pipe].add(reason)
 
     def has_stopped(self, pipe, states):
         status = states[pipe]
