@@ -480,7 +480,7 @@ class TypedValues(unittest.TestCase):
         table_pipe(f"{name}_lenient", "iceberg", [f"from={name}", "sink.column.at=timestamp", "sink.mismatch=other"])
         for sink in TABLE_SINKS:
             table_pipe(f"{name}_{sink}", sink, [f"from={name}", "sink.column.at=timestamp"])
-        rows = [{"at": None}, {"at": datetime.datetime(2026, 1, 1)}]
+        rows = [{"at": None}, {"at": datetime.datetime(2026, 1, 1, tzinfo=datetime.UTC)}]
         for sink in *TABLE_SINKS, "lenient":
             self.check(sink, lambda sink=sink: self.read_table(LAKE / f"{name}_{sink}" / name), rows)
         send(name, [json.dumps({"id": 3, "at": 1_767_225_600})])

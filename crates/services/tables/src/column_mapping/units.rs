@@ -140,7 +140,7 @@ impl Layout {
         if !has_counts && !has_time(&column.kind) {
             return Ok(());
         }
-        let mut check = UnitCheck { layout: self, column, has_counts, units };
+        let mut check = UnitCheck { layout: self, column, rules, has_counts, units };
         check.value(&column.name, node, &column.kind)
     }
 }
@@ -148,6 +148,7 @@ impl Layout {
 struct UnitCheck<'a> {
     layout: &'a Layout,
     column: &'a Field,
+    rules: TypeRules,
     has_counts: bool,
     /// The layout's units with those of this record, if it adds any.
     units: &'a mut Option<ColumnUnits>,
@@ -183,6 +184,10 @@ impl UnitCheck<'_> {
                     }
                 }
                 Ok(())
+            }
+            // A new nested field gets the type of its first value, which may be a time.
+            (ColumnType::Unknown, Value::Number(_)) => {
+                self.number(path, node, &self.rules.column_type(node.types))
             }
             (_, Value::Number(_)) => self.number(path, node, kind),
             _ => Ok(()),
