@@ -483,7 +483,7 @@ class TypedValues(unittest.TestCase):
         rows = [{"at": None}, {"at": datetime.datetime(2026, 1, 1, tzinfo=datetime.UTC)}]
         for sink in *TABLE_SINKS, "lenient":
             self.check(sink, lambda sink=sink: self.read_table(LAKE / f"{name}_{sink}" / name), rows)
-        send(name, [json.dumps({"id": 3, "at": 1_767_225_600})])
+        keld("produce", name, text=json.dumps({"id": 3, "at": 1_767_225_600}))
         for sink in *TABLE_SINKS, "lenient":
             self.check_warning(f"{name}_{sink}", "an unlikely time in milliseconds")
         self.check_warning(f"{name}_rows", "an unlikely time")
