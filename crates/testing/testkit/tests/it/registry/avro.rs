@@ -196,7 +196,12 @@ fn canonical_forms_and_compatibility_match_apache_avro() {
         assert_ne!(parts[0], "error", "{line}\nis refused by Apache Avro only: {answer}");
         assert_eq!([reader.canonical(), writer.canonical()], parts[..2], "{line}");
         let found = reader.incompatibilities(&writer, Policy::Strict);
-        let rules: BTreeSet<&str> = found.iter().map(|found| found.rule.name()).collect();
+        let mut rules: BTreeSet<&str> = found.iter().map(|found| found.rule.name()).collect();
+        // Apache Avro ignores logical types, although its specification does not. The table has
+        // the expected results for those.
+        if rules.remove("LOGICAL_TYPE_MISMATCH") {
+            assert!(line.split('\t').all(|schema| table.contains(&schema)), "{line}");
+        }
         let rules: Vec<&str> = rules.into_iter().collect();
         assert_eq!(rules.join(" "), parts.get(2).copied().unwrap_or_default(), "{line}");
         compatible += usize::from(rules.is_empty());
