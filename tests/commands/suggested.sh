@@ -88,8 +88,8 @@ suggests "keld consume orders -g billing -o 2 -c 1" "keld group reset billing --
 keld group list --lag
 keld group explain billing --watch 0
 keld group skip billing orders -p 0
-keld group skip billing orders -p 0 --offset 2
 keld group reset billing orders --to 0 --execute
+keld group skip billing orders -p 0 --offset 0
 keld topic trim orders -p 0 --to 1 --execute
 suggests "keld group explain billing --watch 0" "keld group reset billing -t orders --to earliest"
 keld kafka-consumer-groups --bootstrap-server "$here" --delete-offsets --group billing --topic orders
