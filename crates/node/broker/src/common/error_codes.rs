@@ -43,6 +43,17 @@ pub(crate) fn error_code(error: &PartitionError) -> ErrorCode {
     }
 }
 
+/// The error code for a Produce response.
+///
+/// A producer names no leader epoch, so a fenced one is this broker's own, which changed while the
+/// batch was validated. librdkafka would fail the batch for good at `FENCED_LEADER_EPOCH`.
+pub(crate) fn produce_error_code(error: &PartitionError) -> ErrorCode {
+    match error {
+        PartitionError::FencedLeaderEpoch { .. } => ErrorCode::NOT_LEADER_OR_FOLLOWER,
+        other => error_code(other),
+    }
+}
+
 /// The error code for an invalid batch.
 pub(crate) fn validate_code(error: &ValidateError) -> ErrorCode {
     match error {
@@ -89,5 +100,23 @@ pub(crate) fn missing_partition_code(
         ErrorCode::NOT_LEADER_OR_FOLLOWER
     } else {
         ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use keld_types::{LeaderEpoch, TopicPartition};
+
+    use super::*;
+
+    #[test]
+    fn a_producer_can_retry_after_a_leader_change_during_its_append() {
+        let error = PartitionError::FencedLeaderEpoch {
+            partition: TopicPartition::new(TopicName::new("orders"), PartitionIndex::new(0)),
+            found: LeaderEpoch::new(1),
+            current: LeaderEpoch::new(2),
+        };
+        assert_eq!(produce_error_code(&error), ErrorCode::NOT_LEADER_OR_FOLLOWER);
+        assert_eq!(error_code(&error), ErrorCode::FENCED_LEADER_EPOCH);
     }
 }

@@ -1,7 +1,7 @@
 //! Validates and appends the batches of a produce request and builds its response.
 
 use super::definition_topics;
-use crate::common::error_codes::{error_code, validate_code};
+use crate::common::error_codes::{produce_error_code, validate_code};
 use crate::network::reply::Reply;
 use crate::network::request_context::RequestContext;
 use crate::network::request_metrics::WaitKind;
@@ -341,7 +341,7 @@ impl ProduceError {
     /// Converts a failed append to the error for a Produce response. As in Kafka, it has a message
     /// only for per-record errors, and the log start offset only for uncommon errors.
     pub(super) fn by(partition: &Arc<Partition>, error: PartitionError) -> Self {
-        let mut refused = Self::code(error_code(&error));
+        let mut refused = Self::code(produce_error_code(&error));
         let is_routine = matches!(
             refused.code,
             ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
@@ -441,7 +441,7 @@ impl ResponseBuilder {
             }
             let code = match outcome {
                 Some(Ok(())) => continue,
-                Some(Err(error)) => error_code(&error),
+                Some(Err(error)) => produce_error_code(&error),
                 None => ErrorCode::REQUEST_TIMED_OUT,
             };
             let Some(entry) = self.response.responses.get_mut(topic) else { continue };
