@@ -28,8 +28,8 @@ fn schemas_are_decoded(visitor: &mut Visitor, target: &Target<'_>) {
     );
     let registered: Value = serde_json::from_str(&registered).expect("JSON");
     let id = registered["id"].as_u64().unwrap_or_else(|| panic!("{registered}"));
-    // The numbers 1 and 2^63 - 1, and a record with an unknown schema.
-    let values = [(id, "02"), (id, "feffffffffffffffff01"), (9999, "02")];
+    // The numbers 1 and 2^63 - 1.
+    let values = [(id, "02"), (id, "feffffffffffffffff01")];
     let line = |(id, data)| format!("{}\n", json!({ "value_hex": format!("00{id:08x}{data}") }));
     keld(bootstrap, &["topic", "create", "shop-ids"], "");
     keld(bootstrap, &["produce", "shop-ids", "-J"], &values.map(line).concat());
@@ -37,11 +37,16 @@ fn schemas_are_decoded(visitor: &mut Visitor, target: &Target<'_>) {
     visitor.see("9223372036854775807");
     let csv = export(visitor, "all", "csv");
     assert!(csv.lines().count() == 2 && csv.ends_with(",9223372036854775807\r\n"), "{csv}");
+
+    // A record with an unknown schema is exported as it is, but a condition cannot decide on it.
+    keld(bootstrap, &["produce", "shop-ids", "-J"], &line((9999, "02")));
     visitor.go("topics/shop-ids");
     visitor.see("3 records shown");
     assert_eq!(json_lines(&export(visitor, "all", "jsonl"))[0]["value"], r#"{"id":1}"#);
     visitor.see("1 record could not be deserialized");
     visitor.answer("Cancel");
+    visitor.go("topics/shop-ids?where=.id > 1");
+    visitor.see("schema 9999 is not known");
     visitor.go("topics");
     keld(bootstrap, &["topic", "delete", "shop-ids"], "");
 }
