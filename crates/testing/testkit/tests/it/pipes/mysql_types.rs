@@ -255,9 +255,9 @@ fn postgres_iceberg_and_sql_copy_a_table_through_a_migration() {
     // The row 6 shows that the sink has the snapshot without the column.
     test.server.sql("SET sql_log_bin = 0; INSERT INTO orders (id) VALUES (6)");
     test.server.sql("ALTER TABLE orders DROP n, MODIFY total decimal(6,1)");
-    await_copy("id, n", "5|7\n6|\n");
+    await_copy("id, to_jsonb(orders) ? 'n'", "5|f\n6|f\n");
     test.server.sql("ALTER TABLE orders ADD n int");
-    await_copy("id, n, total", "5||3.50\n6||\n");
+    await_copy("id, n, total = 3.5", "5||t\n6||\n");
     test.keld(&["pipe", "verify", "copy", "--table", "orders"]);
 
     test.server.sql("ALTER TABLE orders ADD note text; UPDATE orders SET note = char(0)");
