@@ -138,9 +138,9 @@ class Table(Input):
         self.topic = f"{self.source}.public.people"
         self.has_old_rows = self.random.random() < 0.5
         self.migrations = 0
+        columns = "id int PRIMARY KEY, code text, country text, n int, card text, body text"
         self.statements = [
-            "CREATE TABLE people (id int PRIMARY KEY, code text, country text, n int, card text, "
-            "body text)",
+            f"CREATE TABLE people ({columns})",
             "ALTER TABLE people ALTER body SET STORAGE EXTERNAL",
         ]
         if self.has_old_rows:
