@@ -333,9 +333,11 @@ impl WalReader {
     }
 
     /// Whether the batch should be written even without records, so that the next confirmation, which
-    /// is due or `is_forced`, releases the WAL of other tables.
+    /// is due or `is_forced`, releases the WAL of other tables. That never splits a transaction,
+    /// because a later change of it may have to hold back the earlier ones.
     pub fn has_idle_progress(&self, is_forced: bool) -> bool {
-        self.idle_lsn > self.confirmed && (self.must_confirm || is_forced)
+        let is_due = self.must_confirm || is_forced;
+        is_due && self.idle_lsn > self.confirmed && self.transaction.is_none()
     }
 
     /// Returns the batch. The caller must write it before it sends the next confirmation.
