@@ -49,7 +49,7 @@ struct TopicCopier<'a> {
     letters: DeadLetters,
 }
 
-/// What the outputs of a consumed record have in common.
+/// The partition and typing of a consumed record, which all its outputs share.
 struct Input {
     source: TopicPartition,
     /// Whether its value has a header with its types.

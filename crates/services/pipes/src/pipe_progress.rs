@@ -1,4 +1,4 @@
-//! What a pipe's positions refer to: its target, and the logs of its inputs
+//! Identifies the target and the input logs for which a pipe's positions are valid
 //! (`docs/design/retention-holds.md#positions`). Like the positions, it outlives the pipe.
 
 use serde::{Deserialize, Serialize};

@@ -72,7 +72,7 @@ pub struct State {
     pub gaps: BTreeMap<String, BTreeMap<String, InputGap>>,
     /// The offsets at which pipes began to read their topics, by pipe name.
     pub starts: BTreeMap<String, InputStarts>,
-    /// What the positions of pipes refer to, by pipe name.
+    /// The target and input logs for which each pipe's positions are valid, by pipe name.
     pub progress: BTreeMap<String, PipeProgress>,
     /// The newest redrive of each pipe, by name. Like its dead letters, it outlasts the pipe.
     pub redrives: BTreeMap<String, RedriveRequest>,

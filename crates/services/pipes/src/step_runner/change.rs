@@ -27,8 +27,8 @@ fn key_columns(key: &[u8]) -> Option<Map<String, Value>> {
     }
 }
 
-/// Whether `value` may stand for a column that the database did not send. Debezium gives a
-/// `NOT NULL` column the zero of its type.
+/// Whether `value` may be a placeholder for a column that the database did not send. Debezium gives
+/// a `NOT NULL` column the zero of its type.
 fn may_be_filler(value: &Value) -> bool {
     match value {
         Value::Null => true,

@@ -1,4 +1,4 @@
-//! What a pipe's source or sink means for its removals.
+//! The properties of a pipe's source and sink that decide how it passes removals on.
 
 use keld_schemas::unchanged_toast::may_have_unchanged;
 use serde_json::Value;

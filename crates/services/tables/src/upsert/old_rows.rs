@@ -1,6 +1,6 @@
 //! Finds the row that an update or a delete without a key replaces, by the values of its old image.
 //!
-//! Equal rows cannot be told apart, so any one of them is deleted. The order of changes does not
+//! Equal rows are indistinguishable, so any one of them is deleted. The order of changes does not
 //! matter within a commit.
 
 use std::collections::BTreeMap;
