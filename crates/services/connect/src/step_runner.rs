@@ -12,6 +12,7 @@ use keld_types::{Offset, PartitionIndex, TopicName, TopicPartition};
 
 use crate::dead_letters::DeadLetter;
 use crate::lookup_table_loader::Lookups;
+use crate::partition_scan::stored_item;
 use crate::pipe_context::PipeContext;
 use crate::pipe_error::PipeError;
 use crate::schema_decoding::{Decoding, RecordDecoder};
@@ -241,16 +242,7 @@ impl<'a> ConsumedSteps<'a> {
                     }
                     slice.yield_if_over(&*job.worker.env.clock).await;
 
-                    let mut earlier = Item {
-                        topic: item.topic.clone(),
-                        partition: item.partition,
-                        offset: record.offset.get(),
-                        timestamp_ms: record.timestamp,
-                        key: record.key,
-                        value: record.value.map_or(Payload::Nothing, Payload::Bytes),
-                        headers: record.headers.into_iter().map(|it| (it.key, it.value)).collect(),
-                        ..Item::default()
-                    };
+                    let mut earlier = stored_item(&partition, record);
                     if decoder.decode(&mut earlier).await?.is_ok()
                         && let Err(full @ UnknownKey::Full(_)) =
                             self.lookups.rehearse(&mut runner, &mut earlier, is_compacted)

@@ -5,12 +5,13 @@ use std::collections::{BTreeMap, BinaryHeap, VecDeque};
 use std::time::Duration;
 
 use keld_client::{ApiError, Client, ClientError, OffsetSpec, SharedLog};
+use keld_pipes::Item;
 use keld_pipes::commit_order::RecordOrder;
-use keld_pipes::{Item, Payload};
 use keld_record::{RecordBatch, RecordError};
 use keld_transport::timer;
 use keld_types::{ErrorCode, LeaderEpoch, Offset, TopicPartition};
 
+use crate::partition_scan::stored_item;
 use crate::sink_progress::list_offsets;
 
 /// The size of a fetch. Each partition holds one in memory, with one batch decompressed.
@@ -88,16 +89,7 @@ impl PartitionReader {
             if record.offset < self.start {
                 continue;
             }
-            self.records.push_back(Item {
-                topic: self.partition.topic.to_string(),
-                partition: self.partition.partition.get(),
-                offset: record.offset.get(),
-                timestamp_ms: record.timestamp,
-                key: record.key,
-                value: record.value.map_or(Payload::Nothing, Payload::Bytes),
-                headers: record.headers.into_iter().map(|it| (it.key, it.value)).collect(),
-                ..Item::default()
-            });
+            self.records.push_back(stored_item(&self.partition, record));
         }
         Ok(())
     }
