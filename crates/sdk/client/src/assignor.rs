@@ -10,7 +10,7 @@ pub(crate) use protocol::{
     read_assignment, read_subscription, write_assignment, write_subscription,
 };
 
-use algorithms::{colocated, range, round_robin, sticky};
+use algorithms::{colocated, failover, range, round_robin, sticky};
 use keld_types::{TopicName, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,6 +27,9 @@ pub enum Assignor {
     /// `colocated`: partitions with the same index go to the same member, across all topics. Sticky
     /// and cooperative. Keld-specific: every member of the group must support it.
     Colocated,
+    /// `failover`: one member gets all partitions, and the others stand by. Keld-specific: every
+    /// member of the group must support it.
+    Failover,
 }
 
 impl Assignor {
@@ -37,13 +40,14 @@ impl Assignor {
             Self::RoundRobin => "roundrobin",
             Self::CooperativeSticky => "cooperative-sticky",
             Self::Colocated => "colocated",
+            Self::Failover => "failover",
         }
     }
 
     /// Parses a strategy from its protocol name or its Java class name.
     pub fn from_name(name: &str) -> Option<Self> {
         let name = name.rsplit('.').next().unwrap_or(name);
-        [Self::Range, Self::RoundRobin, Self::CooperativeSticky, Self::Colocated]
+        [Self::Range, Self::RoundRobin, Self::CooperativeSticky, Self::Colocated, Self::Failover]
             .into_iter()
             .find(|assignor| assignor.name() == name || assignor.class() == name)
     }
@@ -54,6 +58,7 @@ impl Assignor {
             Self::RoundRobin => "RoundRobinAssignor",
             Self::CooperativeSticky => "CooperativeStickyAssignor",
             Self::Colocated => "ColocatedAssignor",
+            Self::Failover => "FailoverAssignor",
         }
     }
 
@@ -74,6 +79,7 @@ impl Assignor {
             Self::RoundRobin => round_robin(members, partitions),
             Self::CooperativeSticky => withhold_moving(members, sticky(members, partitions)),
             Self::Colocated => withhold_moving(members, colocated(members, partitions)),
+            Self::Failover => failover(members, partitions),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The assignment algorithms: range, round-robin, sticky and colocated.
+//! The assignment algorithms: range, round-robin, sticky, colocated and failover.
 
 use super::Subscription;
 use keld_types::{PartitionIndex, TopicName, TopicPartition};
@@ -40,6 +40,19 @@ pub(super) fn round_robin(members: &Members, counts: &BTreeMap<TopicName, i32>) 
         }
         assignment.entry(order[turn % order.len()].to_owned()).or_default().push(partition);
         turn += 1;
+    }
+    assignment
+}
+
+/// Assigns each partition to the first member that subscribes to its topic.
+pub(super) fn failover(members: &Members, counts: &BTreeMap<TopicName, i32>) -> Assignment {
+    let order = in_order(members);
+    let mut assignment = empty(members);
+    for partition in all(members, counts) {
+        if let Some(first) = order.iter().find(|it| members[**it].topics.contains(&partition.topic))
+        {
+            assignment.entry((*first).to_owned()).or_default().push(partition);
+        }
     }
     assignment
 }

@@ -88,6 +88,13 @@ fn range_gives_the_first_members_one_more_of_each_topic() {
 }
 
 #[test]
+fn failover_never_splits_a_topic() {
+    let members = members(&[("m1", &["a"]), ("m2", &["a", "b"])]);
+    let assignment = Assignor::Failover.assign(&members, &counts(&[("a", 3), ("b", 2)]));
+    assert_eq!(shown(&assignment), ["m1: a-0 a-1 a-2", "m2: b-0 b-1"]);
+}
+
+#[test]
 fn static_members_come_first() {
     let mut members = members(&[("m1", &["a"]), ("m2", &["a"])]);
     members.entry("m2".to_owned()).or_default().instance_id = Some("z".to_owned());
