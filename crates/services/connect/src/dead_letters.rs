@@ -314,11 +314,9 @@ impl DeadLetters {
     }
 }
 
-/// Whether a dead letter shows neither a key nor a value, but has an encrypted original.
-pub fn has_hidden_value(letter: &Record) -> bool {
-    letter.key.is_none()
-        && letter.value.is_none()
-        && Header::last_value(&letter.headers, ORIGINAL).is_some()
+/// Whether a dead letter has an encrypted original.
+pub fn has_original(letter: &Record) -> bool {
+    Header::last_value(&letter.headers, ORIGINAL).is_some()
 }
 
 fn position(item: &Item) -> (String, i32, i64) {

@@ -110,10 +110,16 @@ impl<'a> GapRecorder<'a> {
         Some(format!("{}: {}", gap.describe(topic), acceptance_advice(self.job, topic)))
     }
 
-    /// Reads the stored gaps and acceptances. The cluster has none for `keld pipe run`.
+    /// Reads the stored starts, gaps and acceptances. The cluster has only starts for `keld pipe run`,
+    /// whose user need not have access to them.
     async fn catch_up(&mut self) -> Result<(), PipeError> {
+        match Box::pin(self.store.catch_up(Duration::ZERO)).await {
+            Err(error) if !(self.job.is_standalone && error.is_topic_denied()) => {
+                return Err(error.into());
+            }
+            _ => {}
+        }
         if !self.job.is_standalone {
-            Box::pin(self.store.catch_up(Duration::ZERO)).await?;
             let (state, name) = (self.store.state(), &self.job.pipe.name);
             self.gaps = state.gaps.get(name).cloned().unwrap_or_default();
             self.progress = state.progress_of(name);
@@ -173,7 +179,13 @@ impl<'a> GapRecorder<'a> {
                 Box::pin(self.check_recreation(&name, (deleted, &new.topic_id), is_drained))
                     .await?;
                 needed.extend(uncommitted.into_iter().map(|it| (it, Offset::ZERO)));
-            } else if let Some(known) = known.filter(|it| it.topic_id == new.topic_id) {
+                // `keld pipe run` stores no gap, so its next run must find the recreation again.
+                if self.job.is_standalone && self.gaps.contains_key(name.as_str()) {
+                    continue;
+                }
+            } else if let Some(known) =
+                known.filter(|it| it.topic_id == new.topic_id && !self.job.is_standalone)
+            {
                 needed.extend(uncommitted.into_iter().map(|partition| {
                     let start = known.offsets.get(&partition.partition.get());
                     (partition, Offset::new(start.copied().unwrap_or(0)))
@@ -187,7 +199,12 @@ impl<'a> GapRecorder<'a> {
 
         // The starts are stored last, so that an interrupted check finds a recreation again.
         Box::pin(self.add_first_offsets(&mut found, &mut needed, unstarted)).await?;
-        if !found.is_empty() && !self.job.is_standalone {
+        if self.job.is_standalone {
+            let change = Change::StandaloneStarts(pipe.name.clone(), found);
+            if let Err(error) = self.store.note(&change).await {
+                tracing::debug!(pipe = pipe.name, %error, "cannot store the IDs of the inputs");
+            }
+        } else if !found.is_empty() {
             let change = Change::Starts(pipe.name.clone(), found);
             self.store.note(&change).await.map_err(PipeError::unavailable)?;
         }
@@ -297,8 +314,11 @@ impl<'a> GapRecorder<'a> {
     }
 
     async fn newest_snapshot(&self, partition: &TopicPartition) -> Result<Option<i64>, PipeError> {
-        self.job.tables.refresh_if_allowed(&self.job.worker.client).await?;
-        Ok(self.job.tables.known(partition.topic.as_str()).map(|it| it.captured.snapshot))
+        Ok(self
+            .job
+            .tables
+            .newest_snapshot(&self.job.worker.client, partition.topic.as_str())
+            .await?)
     }
 
     async fn first_items(

@@ -108,6 +108,16 @@ impl InputTables {
         })
     }
 
+    /// The ID of the newest snapshot in `topic`, if one of Keld's sources writes it.
+    pub(crate) async fn newest_snapshot(
+        &self,
+        client: &Client,
+        topic: &str,
+    ) -> Result<Option<i64>, ClientError> {
+        self.refresh_if_allowed(client).await?;
+        Ok(self.known(topic).map(|table| table.captured.snapshot))
+    }
+
     /// The table of `topic` now.
     pub(crate) async fn current(
         &self,

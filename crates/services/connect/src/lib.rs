@@ -76,7 +76,7 @@ mod worker_context;
 
 pub use config_store::{PipeStore, StoreError};
 pub use connector_types::KINDS;
-pub use dead_letters::{LetterOrigin, has_hidden_value};
+pub use dead_letters::{LetterOrigin, has_original};
 pub use input_gaps::record_lost_tombstones;
 pub use pipe_error::{ErrorReason, PipeError};
 pub use pipe_owner_acls::{PipeAuthorizer, owner_may_read};

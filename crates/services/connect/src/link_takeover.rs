@@ -116,6 +116,11 @@ impl MirroredPipes {
             store
                 .change_as(&Change::ImportGeneration(name.clone(), generation), KINDS, None)
                 .await?;
+            if let Some(key) = self.state.letter_keys.get(name).cloned() {
+                store
+                    .change_as(&Change::LetterKey { pipe: name.clone(), key }, KINDS, None)
+                    .await?;
+            }
             let resyncs = self.resyncs(name, &positions, completeness);
             for resync in &resyncs {
                 store.change_as(resync, KINDS, None).await?;

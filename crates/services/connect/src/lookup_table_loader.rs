@@ -150,7 +150,10 @@ impl Lookups {
     /// Keeps the lookup tables of the `enrich` transforms and the schema of the `convert` transform
     /// up to date. Returns only on failure.
     pub(crate) async fn keep(&self, client: &Client) -> Result<Infallible, LookupError> {
-        let mut stored = Box::pin(StoredUnits::load(client, &self.pipe, &self.first_units)).await?;
+        let mut stored = match self.pipe.subject() {
+            Some(_) => Box::pin(StoredUnits::load(client, &self.pipe, &self.first_units)).await?,
+            None => StoredUnits::default(),
+        };
         loop {
             let LoadedLookups { mut latest, topics, next, schemas, row_schemas } =
                 read(client, &self.pipe).await?;

@@ -65,6 +65,12 @@ impl PartitionScan {
         self.next = read.next.min(self.end);
         Ok(Some(records))
     }
+
+    /// Like [`Self::fetch`], as a pipe's input.
+    pub(crate) async fn items(&mut self) -> Result<Option<Vec<Item>>, ClientError> {
+        let Some(records) = self.fetch().await? else { return Ok(None) };
+        Ok(Some(records.into_iter().map(|it| stored_item(&self.partition, it)).collect()))
+    }
 }
 
 /// A `record` of `partition` as a pipe's input.

@@ -130,16 +130,15 @@ pub(crate) fn join(
 }
 
 /// Creates a `read_committed` consumer of the topics `from`, as a member of the pipe's consumer
-/// group.
+/// group. The `assignors` must be eager, because a rebalance discards the pipe's buffered records.
 pub(crate) fn consume(
     job: &PipeContext,
     from: &[String],
     poll_records_max: usize,
+    assignors: Vec<Assignor>,
 ) -> Result<Consumer, ClientError> {
     let config = ConsumerConfig {
-        // An eager assignor: every rebalance revokes all partitions, which discards buffered
-        // records.
-        assignors: vec![Assignor::Range],
+        assignors,
         offset_reset: OffsetReset::Earliest,
         isolation: IsolationLevel::ReadCommitted,
         poll_records_max,

@@ -28,9 +28,7 @@ pub(crate) async fn load(job: &PipeContext) -> Result<TopicOrigins, PipeError> {
         Err(error) if !error.is_topic_denied() => return Err(error.into()),
         _ => {}
     }
-    if !job.is_standalone {
-        Box::pin(adopt_target(job, &mut store)).await?;
-    }
+    Box::pin(adopt_target(job, &mut store)).await?;
 
     let mut progress = store.state().progress_of(&job.pipe.name);
     // Its document IDs name the log, so a new generation would add documents instead of replacing them.
@@ -47,8 +45,12 @@ async fn adopt_target(job: &PipeContext, store: &mut PipeStore) -> Result<(), Pi
     let (admin, clock) = (Admin::new(job.worker.client.clone()), &*job.worker.env.clock);
     let deadline = clock.monotonic() + LEAVE_TIMEOUT;
     let has_other_target = |store: &PipeStore| {
-        let declared = store.state().pipes.get(name);
-        declared.is_some_and(|it| store.state().progress_of(name).has_other_target(&it.settings))
+        let settings = match (store.state().pipes.get(name), job.is_standalone) {
+            (Some(declared), false) => &declared.settings,
+            (None, true) => &job.pipe.settings,
+            _ => return false,
+        };
+        store.state().progress_of(name).has_other_target(settings)
     };
 
     while has_other_target(store) {
@@ -66,7 +68,25 @@ async fn adopt_target(job: &PipeContext, store: &mut PipeStore) -> Result<(), Pi
         timer::sleep(clock, LEAVE_POLL_INTERVAL).await;
         store.catch_up(Duration::ZERO).await?;
     }
-    store.note(&Change::AdoptTarget(name.clone())).await.map_err(PipeError::unavailable)
+    if !job.is_standalone {
+        return store
+            .note(&Change::AdoptTarget(name.clone()))
+            .await
+            .map_err(PipeError::unavailable);
+    }
+
+    // Only an administrator can store it.
+    let change = Change::AdoptStandaloneTarget(name.clone(), job.pipe.settings.clone());
+    match store.note(&change).await {
+        _ if has_other_target(store) => Err(PipeError::config(format!(
+            "pipe {name} has written to another target before: give this pipe another name"
+        ))),
+        Err(error) => {
+            tracing::debug!(pipe = name, %error, "cannot store the pipe's target");
+            Ok(())
+        }
+        Ok(()) => Ok(()),
+    }
 }
 
 /// Describes that `partition` has other records from `offset` on. `leader_epoch` is that of the

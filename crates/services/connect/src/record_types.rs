@@ -45,8 +45,7 @@ pub struct RecordTypes {
     pub(crate) reads_undescribed: bool,
     /// With `reads_undescribed`, whether each topic lacks stored columns.
     undescribed: BTreeMap<String, bool>,
-    /// The last [`COLUMNS_HEADER`], and its types.
-    last_header: (Vec<u8>, [TypeTree; 2]),
+    pub(crate) last_header: HeaderColumns,
     /// With `is_copy`, the declared types of the last record, if it is an event in its table's topic.
     pub(crate) declared: TypeTree,
 }
@@ -62,6 +61,22 @@ struct CachedTable {
     types: [TypeTree; 2],
     /// The declared types of the newest columns.
     declared: TypeTree,
+}
+
+/// The last [`COLUMNS_HEADER`], and its types.
+#[derive(Default)]
+pub(crate) struct HeaderColumns(Vec<u8>, [TypeTree; 2]);
+
+impl HeaderColumns {
+    /// Gives `item` the types in its header. Returns false if it has none.
+    pub(crate) fn apply(&mut self, item: &mut Item) -> bool {
+        let Some(header) = item.header(COLUMNS_HEADER.as_bytes()) else { return false };
+        if header != self.0 {
+            *self = Self(header.to_vec(), header_event_types(header));
+        }
+        [item.key_types, item.types] = self.1.clone();
+        true
+    }
 }
 
 impl fmt::Debug for RecordTypes {
@@ -82,7 +97,7 @@ impl RecordTypes {
             is_copy: false,
             reads_undescribed: false,
             undescribed: BTreeMap::new(),
-            last_header: Default::default(),
+            last_header: HeaderColumns::default(),
             declared: TypeTree::Unknown,
         }
     }
@@ -151,13 +166,8 @@ impl RecordTypes {
             cached.types = event_types(columns);
             cached.columns = columns.to_vec();
         }
-        let header = item.header(COLUMNS_HEADER.as_bytes()).filter(|_| columns.is_empty());
-        let has_columns = header.is_some();
-        if let Some(header) = header.filter(|it| *it != self.last_header.0) {
-            self.last_header = (header.to_vec(), header_event_types(header));
-        }
-        [item.key_types, item.types] =
-            if has_columns { &self.last_header.1 } else { &cached.types }.clone();
+        [item.key_types, item.types] = cached.types.clone();
+        let has_columns = columns.is_empty() && self.last_header.apply(item);
         if self.key_types.get(&item.topic) != Some(&item.key_types) {
             self.key_types.insert(item.topic.clone(), item.key_types.clone());
         }

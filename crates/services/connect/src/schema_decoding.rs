@@ -94,6 +94,11 @@ impl RecordDecoder {
         }
     }
 
+    /// Whether the reader gets JSON without its types.
+    pub(crate) fn writes_json(&self) -> bool {
+        matches!(self.decoding, Decoding::Json | Decoding::JsonLines)
+    }
+
     /// Replaces a schema-encoded key and value with JSON, and removes the headers that described them.
     /// The outer error is a failed request, the inner one an undecodable record.
     pub(crate) async fn decode(&mut self, item: &mut Item) -> Result<Decoded, PipeError> {
@@ -113,6 +118,10 @@ impl RecordDecoder {
             if !converts && self.writes_files && self.uses_logical_types {
                 item.warning = Some(UNKNOWN_FILE_COLUMNS);
             }
+        }
+        // JSON needs only the units, and so no lookup.
+        if !reads_columns && self.writes_json() && item.types == TypeTree::Unknown {
+            self.types.last_header.apply(item);
         }
         item.headers.retain(|(name, _)| name != COLUMNS_HEADER);
 
@@ -263,10 +272,7 @@ impl RecordDecoder {
             && let Ok(mut root) = item.node_mut()
         {
             root.make_readable(form);
-        } else if has_decimals
-            && matches!(self.decoding, Decoding::Json | Decoding::JsonLines)
-            && !has_wrapper(item)
-        {
+        } else if has_decimals && self.writes_json() && !has_wrapper(item) {
             item.warning = Some(UNTYPED_DECIMALS);
         }
 

@@ -13,7 +13,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use keld_client::{
-    ClientError, Consumer, ConsumerRecord, OffsetAndMetadata, Producer, RebalanceEvent, SharedLog,
+    Assignor, ClientError, Consumer, ConsumerRecord, OffsetAndMetadata, Producer, RebalanceEvent,
+    SharedLog,
 };
 use keld_env::Monotonic;
 use keld_pipes::Counts;
@@ -76,7 +77,7 @@ pub(crate) async fn drain(
     from: &[String],
     sink: Box<dyn Sink>,
 ) -> Option<PipeError> {
-    let consumer = match consume(job, from, RECORDS_MAX) {
+    let consumer = match consume(job, from, RECORDS_MAX, vec![Assignor::Range]) {
         Ok(consumer) => consumer,
         Err(error) => return Some(error.into()),
     };

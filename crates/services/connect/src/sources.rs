@@ -3,6 +3,7 @@
 pub(crate) mod file;
 pub(crate) mod generate;
 pub(crate) mod http;
+mod missing_rows;
 pub(crate) mod mysql;
 pub(crate) mod otlp;
 pub(crate) mod postgres;

@@ -1,45 +1,47 @@
 //! Passes consumed records through a pipe's [`StepRunner`], and reads what that needs beyond the
 //! record: whether its topic is compacted, and earlier records of its partition.
 
+mod rehearsal;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use keld_client::{Admin, Client, ClientError, ConfigResource, ConfigResourceType, SharedLog};
+use bytes::Bytes;
+use keld_client::{Admin, Client, ClientError, ConfigResource, ConfigResourceType};
 use keld_env::Monotonic;
-use keld_pipes::change_event::snapshot_end;
+use keld_pipes::change_event::{SNAPSHOT_MISSING, SnapshotMark, snapshot_end};
 use keld_pipes::{Carried, Item, Payload, RecordKind, StepRunner, Transform, UnknownKey};
-use keld_types::{Offset, PartitionIndex, TopicName, TopicPartition};
+use keld_types::Offset;
 
+use self::rehearsal::Rehearsal;
 use crate::dead_letters::DeadLetter;
 use crate::lookup_table_loader::Lookups;
-use crate::partition_scan::stored_item;
 use crate::pipe_context::PipeContext;
 use crate::pipe_error::PipeError;
-use crate::schema_decoding::{Decoding, RecordDecoder};
-use crate::time_slice::TimeSlice;
+use crate::schema_decoding::RecordDecoder;
+use crate::stored_units::JsonUnits;
 
 /// How long a topic's `cleanup.policy` is cached.
 const POLICY_AGE_MAX: Duration = Duration::from_secs(10);
 
-/// The fetch size for earlier records.
-const READ_BYTES_MAX: i32 = 1 << 20;
-
 /// A delete event is at most this far before its tombstone, because of a transaction marker.
 const DELETE_DISTANCE_MAX: i64 = 2;
-
-const UNKNOWN_POLICY: &str = "cannot find out whether the input is compacted, so a row that no \
-    longer matches the steps stays in the target: grant DESCRIBE_CONFIGS on the input topics";
 
 /// The steps of a pipe that reads topics.
 pub(crate) struct ConsumedSteps<'a> {
     lookups: &'a Lookups,
     runner: StepRunner,
+    units: JsonUnits,
     /// Whether the pipe has a `filter`, `route` or `key` step.
     places_rows: bool,
     /// Whether each topic is compacted, and when that was read.
     policies: BTreeMap<String, (bool, Monotonic)>,
     /// The partitions in which the runner has seen the record before each tombstone.
     followed: BTreeSet<(String, i32)>,
+    /// The topics whose values have shown the steps whether their keys have a hidden field.
+    sampled: BTreeSet<String>,
+    /// A topic, its newest snapshot, and the keys that the `key` step gives that snapshot's rows.
+    snapshot_keys: Option<(String, i64, BTreeSet<Bytes>)>,
     /// Whether the steps get only some records of a partition, as in a redrive.
     pub(crate) skips_records: bool,
 }
@@ -82,9 +84,12 @@ impl<'a> ConsumedSteps<'a> {
         Self {
             lookups,
             runner: StepRunner::default(),
+            units: JsonUnits::default(),
             places_rows: job.pipe.steps.iter().any(Transform::places_rows),
             policies: BTreeMap::new(),
             followed: BTreeSet::new(),
+            sampled: BTreeSet::new(),
+            snapshot_keys: None,
             skips_records: false,
         }
     }
@@ -102,11 +107,11 @@ impl<'a> ConsumedSteps<'a> {
         item: &mut Item,
     ) -> Result<Carried, PipeError> {
         let mut is_compacted = false;
-        if self.places_rows && item.key.is_some() {
+        if self.places_rows && item.key.is_some() && job.pipe.keeps_rows() {
             let now = job.worker.env.clock.monotonic();
             is_compacted = match self.policies.get(&item.topic) {
                 Some((is_compacted, read_at)) if now < *read_at + POLICY_AGE_MAX => *is_compacted,
-                _ => Box::pin(self.read_policy(job, &item.topic)).await?,
+                _ => Box::pin(self.read_policy(job, item)).await?,
             };
         }
         if self.skips_records {
@@ -125,12 +130,34 @@ impl<'a> ConsumedSteps<'a> {
             Box::pin(self.read_earlier(job, item, is_compacted, Earlier::Delete)).await?;
         }
 
+        if item.value == Payload::Nothing
+            && job.pipe.hides_fields()
+            && self.sampled.insert(item.topic.clone())
+        {
+            Box::pin(Rehearsal::new(job, self.lookups, is_compacted).sample(&item.topic)).await?;
+        }
+
+        let is_missing = self.places_rows
+            && item.header(SNAPSHOT_MISSING.as_bytes()).is_some()
+            && job.pipe.steps.iter().any(Transform::changes_key);
+        if is_missing {
+            Box::pin(self.read_snapshot_keys(job, item, is_compacted)).await?;
+        }
+
         let mut carried = self.lookups.carry(&mut self.runner, item, is_compacted);
         if matches!(carried, Err(UnknownKey::NoOldRow { .. })) {
             Box::pin(self.read_earlier(job, item, is_compacted, Earlier::All)).await?;
             carried = self.lookups.carry(&mut self.runner, item, is_compacted);
         }
-        carried.map_err(PipeError::config)
+        let mut carried = carried.map_err(PipeError::config)?;
+
+        // The delete follows the snapshot's rows, of which one may have taken over its new key.
+        if let Some((.., keys)) = self.snapshot_keys.as_ref().filter(|_| is_missing) {
+            let is_taken = |it: &Item| it.key.as_ref().is_some_and(|key| keys.contains(key));
+            carried.removals.retain(|removal| !is_taken(removal));
+            carried.outcome = carried.outcome.map(|is_kept| is_kept && !is_taken(item));
+        }
+        Ok(carried)
     }
 
     /// Decodes and transforms `item`, and appends what the sink must get for it to `outputs`.
@@ -144,6 +171,9 @@ impl<'a> ConsumedSteps<'a> {
     ) -> Result<Outcome, PipeError> {
         let end = |item: &Item| snapshot_end(item).filter(|_| follows_snapshots);
         let pipe = &job.pipe;
+        if follows_snapshots && item.header(SNAPSHOT_MISSING.as_bytes()).is_some() {
+            return Ok(Outcome::Filtered);
+        }
         if pipe.steps.is_empty()
             && item.value == Payload::Nothing
             && RecordKind::of(&item, false) == RecordKind::SnapshotEnd
@@ -170,12 +200,14 @@ impl<'a> ConsumedSteps<'a> {
             }
             pipe.check_key(&removal, false).map_err(PipeError::config)?;
             decoder.after_steps(&mut removal, schema.as_deref(), &pipe.steps);
+            self.units.keep(job, decoder, &mut removal).await?;
             outputs.push(removal);
         }
         match outcome {
             Ok(true) => {
                 pipe.check_key(&item, false).map_err(PipeError::config)?;
                 decoder.after_steps(&mut item, schema.as_deref(), &pipe.steps);
+                self.units.keep(job, decoder, &mut item).await?;
                 job.report.matches.take_warning(&mut item);
                 outputs.push(item);
                 Ok(Outcome::Kept)
@@ -188,15 +220,20 @@ impl<'a> ConsumedSteps<'a> {
         }
     }
 
-    async fn read_policy(&mut self, job: &PipeContext, topic: &str) -> Result<bool, PipeError> {
+    async fn read_policy(&mut self, job: &PipeContext, item: &Item) -> Result<bool, PipeError> {
+        let topic = &item.topic;
         let is_compacted = match is_compacted(&job.worker.client, topic).await {
-            Err(PipeError::Denied(_)) => {
-                job.report.matches.warn(0, UNKNOWN_POLICY);
-                false
+            // A change event says itself whether it replaces a row.
+            Err(PipeError::Denied(_)) if RecordKind::of(item, false) != RecordKind::Event => false,
+            Err(error @ PipeError::Denied(_)) => {
+                return Err(error.context(format!(
+                    "the steps must know whether {topic} is compacted, to delete the rows that no \
+                     longer match: grant DESCRIBE_CONFIGS on it"
+                )));
             }
             read => read?,
         };
-        self.policies.insert(topic.to_owned(), (is_compacted, job.worker.env.clock.monotonic()));
+        self.policies.insert(topic.clone(), (is_compacted, job.worker.env.clock.monotonic()));
         Ok(is_compacted)
     }
 
@@ -208,55 +245,40 @@ impl<'a> ConsumedSteps<'a> {
         is_compacted: bool,
         wanted: Earlier,
     ) -> Result<(), PipeError> {
-        let client = &job.worker.client;
-        let topic = TopicName::new(item.topic.as_str());
-        let partition = TopicPartition::new(topic, PartitionIndex::new(item.partition));
-        let log = SharedLog::sharing(client, partition.clone(), READ_BYTES_MAX);
-        let damaged = |error| PipeError::data(format!("{partition}: {error}"));
-
-        let mut runner = StepRunner::default();
-        let mut next = log.start().await?;
-        match wanted {
-            Earlier::Delete => {
-                next = next.max(Offset::new((item.offset - DELETE_DISTANCE_MAX).max(0)));
-            }
-            Earlier::All => {
-                let is_complete = is_compacted || next == Offset::ZERO;
-                runner.remember_keys(&item.topic, item.partition, is_complete);
-            }
+        let mut rehearsal = Rehearsal::new(job, self.lookups, is_compacted);
+        let first = match wanted {
+            Earlier::Delete => item.offset - DELETE_DISTANCE_MAX,
+            Earlier::All => 0,
             Earlier::Since(offset) => {
-                runner = std::mem::take(&mut self.runner);
-                next = next.max(Offset::new(offset));
+                rehearsal.runner = std::mem::take(&mut self.runner);
+                offset
             }
-        }
+        };
 
-        let mut decoder = RecordDecoder::new(client, &job.pipe, Decoding::Topic);
-        let mut slice = TimeSlice::default();
-        while next.get() < item.offset {
-            let read = log.stored_batches(next).await?;
-            for batch in &read.batches {
-                for record in batch.records().map_err(damaged)? {
-                    let record = record.map_err(damaged)?;
-                    if !(next.get()..item.offset).contains(&record.offset.get()) {
-                        continue;
-                    }
-                    slice.yield_if_over(&*job.worker.env.clock).await;
-
-                    let mut earlier = stored_item(&partition, record);
-                    if decoder.decode(&mut earlier).await?.is_ok()
-                        && let Err(full @ UnknownKey::Full(_)) =
-                            self.lookups.rehearse(&mut runner, &mut earlier, is_compacted)
-                    {
-                        return Err(PipeError::config(full));
-                    }
-                }
-            }
-            if read.next == next {
-                return Err(PipeError::unavailable(format!("cannot read {partition} at {next}")));
-            }
-            next = read.next;
+        let mut scan = rehearsal.open(&item.topic, item.partition, first..item.offset).await?;
+        if let Earlier::All = wanted {
+            let is_complete = is_compacted || scan.log_start == Offset::ZERO;
+            rehearsal.runner.remember_keys(&item.topic, item.partition, is_complete);
         }
-        self.runner.adopt(runner);
+        while let Some(items) = scan.items().await? {
+            rehearsal.pass(items).await?;
+        }
+        self.runner.adopt(rehearsal.runner);
+        Ok(())
+    }
+
+    /// Reads the new keys of the snapshot that `item` belongs to, unless they are known.
+    async fn read_snapshot_keys(
+        &mut self,
+        job: &PipeContext,
+        item: &Item,
+        is_compacted: bool,
+    ) -> Result<(), PipeError> {
+        let (topic, id) = (&item.topic, SnapshotMark::of(&item.headers).id);
+        if !self.snapshot_keys.as_ref().is_some_and(|it| (&it.0, it.1) == (topic, id)) {
+            let keys = Rehearsal::new(job, self.lookups, is_compacted).keys_of(topic, id).await?;
+            self.snapshot_keys = Some((topic.clone(), id, keys));
+        }
         Ok(())
     }
 }

@@ -5,17 +5,21 @@
 //! (KIP-447), and a restarted worker fences its earlier producer. After any error the pipe restarts
 //! from the committed offsets.
 
+mod source_order;
+
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::time::Duration;
 
-use keld_client::{Consumer, ConsumerRecord, ProducerRecord, RebalanceEvent, RewindCause, Schemas};
+use keld_client::{
+    Assignor, Consumer, ConsumerRecord, ProducerRecord, RebalanceEvent, RewindCause, Schemas,
+};
 use keld_pipes::{Counts, Item, Options, Payload, RecordKind, StageError, Transform, TypeHeaders};
 use keld_record::Header;
 use keld_schemas::{Leaf, Readable, TypeTree};
 use keld_security::acl::AclOperation;
 use keld_types::{PartitionIndex, TopicName, TopicPartition};
 
+use self::source_order::SourceOrder;
 use crate::dead_letters::{DeadLetter, DeadLetters};
 use crate::input_guard::InputGuard;
 use crate::lookup_table_loader::Lookups;
@@ -34,6 +38,9 @@ use crate::time_slice::TimeSlice;
 
 const POLL_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// The poll timeout while records wait for another partition, whose transaction markers end no poll.
+const MERGE_POLL_TIMEOUT: Duration = Duration::from_millis(10);
+
 /// The timeout of the pipe's Kafka transactions. It bounds how long a failed node's open
 /// transaction can block the node that takes over.
 const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(30);
@@ -48,6 +55,9 @@ struct TopicCopier<'a> {
     type_headers: TypeHeaders,
     letters: DeadLetters,
 }
+
+/// The input has change events, whose order only a member with all its partitions can keep.
+struct NeedsAllPartitions;
 
 /// The partition and typing of a consumed record, which all its outputs share.
 struct Input {
@@ -74,19 +84,22 @@ pub(crate) async fn run(
     options: &Options,
 ) -> Option<PipeError> {
     let records_max = usize::try_from(options.number("batch")).unwrap_or(1);
-    let mut consumer = match consume(job, from, records_max) {
-        Ok(consumer) => consumer,
-        Err(error) => return Some(error.into()),
-    };
-    let mut copier = TopicCopier::new(job, lookups, to);
-    let ended = tokio::select! {
-        biased;
-        () = job.end.cancelled() => None,
-        Err(reason) = copier.copy(&mut consumer) => Some(reason),
-    };
-    // Leave the group, so that failover need not wait for the session timeout.
-    consumer.close(LEAVE_TIMEOUT).await.ok();
-    ended
+    // The group uses `failover` as soon as one member offers nothing else.
+    let mut assignors = vec![Assignor::Range, Assignor::Failover];
+    loop {
+        let mut consumer = match consume(job, from, records_max, assignors) {
+            Ok(consumer) => consumer,
+            Err(error) => return Some(error.into()),
+        };
+        let mut copier = TopicCopier::new(job, lookups, to);
+        let ended = job.end.run_until_cancelled(copier.copy(&mut consumer, records_max)).await;
+        // Leave the group, so that failover need not wait for the session timeout.
+        consumer.close(LEAVE_TIMEOUT).await.ok();
+        match ended? {
+            Ok(NeedsAllPartitions) => assignors = vec![Assignor::Failover],
+            Err(reason) => return Some(reason),
+        }
+    }
 }
 
 /// Writes the records of a redrive in a transaction that also commits `consumed`.
@@ -118,7 +131,11 @@ impl<'a> TopicCopier<'a> {
         }
     }
 
-    async fn copy(&mut self, consumer: &mut Consumer) -> Result<Infallible, PipeError> {
+    async fn copy(
+        &mut self,
+        consumer: &mut Consumer,
+        records_max: usize,
+    ) -> Result<NeedsAllPartitions, PipeError> {
         let PipeContext { worker, pipe, report, permissions, .. } = self.job;
         let id = (&*pipe.name, &*worker.name);
         let mut transactions =
@@ -128,10 +145,11 @@ impl<'a> TopicCopier<'a> {
         let mut inputs = InputGuard::new(self.job);
         let mut group_wait = GroupWait::new(report);
         let mut committed = BTreeMap::new();
+        let mut order = SourceOrder::new(records_max);
         loop {
-            let mut records = consumer.poll(POLL_TIMEOUT).await?;
+            let timeout = if order.is_waiting() { MERGE_POLL_TIMEOUT } else { POLL_TIMEOUT };
+            let mut records = consumer.poll(timeout).await?;
             group_wait.update(consumer);
-            // Nothing is buffered between polls, so neither a revocation nor a truncation loses a record.
             for event in consumer.take_events() {
                 match event {
                     RebalanceEvent::Assigned(partitions) => {
@@ -140,24 +158,33 @@ impl<'a> TopicCopier<'a> {
                     }
                     RebalanceEvent::Revoked(partitions) | RebalanceEvent::Lost(partitions) => {
                         inputs.revoke(&partitions);
+                        order.forget();
                         self.steps.forget();
                     }
                 }
             }
-            let rewinds = consumer.take_rewinds().into_iter();
-            let recreated = rewinds.filter(|it| it.cause == RewindCause::Recreated);
+            let rewinds = consumer.take_rewinds();
+            if !rewinds.is_empty() && order.is_waiting() {
+                return Err(PipeError::unavailable("an input was truncated or recreated"));
+            }
+            let recreated = rewinds.into_iter().filter(|it| it.cause == RewindCause::Recreated);
             let recreated: Vec<TopicPartition> = recreated.map(|it| it.partition).collect();
             if !recreated.is_empty() {
                 self.steps.forget();
+                order.forget();
                 Box::pin(inputs.start_over(&recreated)).await?;
             }
             inputs.screen(consumer, &mut records).await?;
+            if !order.take(&worker.client, consumer, &mut records) {
+                return Ok(NeedsAllPartitions);
+            }
+            Box::pin(order.release(&worker.client, consumer, &mut records)).await?;
             if records.is_empty() {
                 inputs.note_progress(consumer, &committed);
             }
 
             // Offsets also advance without records, past transaction markers and aborted records.
-            let offsets = consumer.next_offsets();
+            let offsets = order.offsets(consumer);
             if records.is_empty() && (offsets.is_empty() || offsets == committed) {
                 continue;
             }

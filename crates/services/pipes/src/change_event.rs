@@ -20,6 +20,10 @@ pub const SNAPSHOT: &str = keld_schemas::change_event::SNAPSHOT_HEADER;
 /// unit, as `UNIT.INDEX`.
 pub const ORDER: &str = "__keld.order";
 
+/// The header of a delete for a row that a repeated snapshot lacks. A reader that follows snapshots
+/// ignores it, because it may compare keys by value, so that the old `1` would delete the new `"1"`.
+pub const SNAPSHOT_MISSING: &str = "__keld.snapshot.missing";
+
 /// `value` without Kafka Connect's wrapper.
 pub fn payload(value: &Value) -> &Value {
     leading_wrapper_parts(value).map_or(value, |(_, payload)| payload)

@@ -38,6 +38,7 @@ mod log_normalization;
 mod log_reader;
 mod lookup_tables;
 mod memory_budget;
+pub mod missing_rows;
 pub mod mysql;
 mod original_record;
 pub mod otlp;

@@ -12,7 +12,9 @@ use keld_schemas::{Leaf, Node, NodeMut, Readable, Segment, TypeTree};
 use serde_json::Value;
 
 use self::versions::{Removals, Version};
-use crate::change_event::{ChangeEvent, ChangeKind, LiteralColumns, ORDER, unwrap_payload};
+use crate::change_event::{
+    ChangeEvent, ChangeKind, LiteralColumns, ORDER, SNAPSHOT_MISSING, unwrap_payload,
+};
 use crate::error::LookupTablesFull;
 use crate::pipe_record::{Item, LatestSchema, Payload, RecordKind, lossless_text};
 use crate::schema_serializer::RegisteredSchema;
@@ -141,7 +143,10 @@ impl LookupTables {
             let removals = table.removals.clone();
             self.bytes -= table.remove_rows(|row| removals.is_replaced(row));
         }
-        if version.mark.is_empty || table.removals.is_replaced(&version) {
+        if version.mark.is_empty
+            || item.header(SNAPSHOT_MISSING.as_bytes()).is_some()
+            || table.removals.is_replaced(&version)
+        {
             return Ok(());
         }
         if kind == RecordKind::Truncation {

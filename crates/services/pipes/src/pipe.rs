@@ -478,7 +478,7 @@ impl Pipe {
     }
 
     /// The setting `enrich.bytes.max`.
-    pub(crate) fn lookup_bytes_max(&self) -> u64 {
+    pub fn lookup_bytes_max(&self) -> u64 {
         self.latest_bytes_max
     }
 

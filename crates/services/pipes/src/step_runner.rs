@@ -21,7 +21,7 @@ use self::change::Change;
 use self::new_keys::NewKeys;
 use self::reach::Shape;
 use self::truncation_times::TruncationTimes;
-use crate::change_event::{ORDER, SNAPSHOT, SNAPSHOT_EMPTY, SnapshotMark};
+use crate::change_event::{ORDER, SNAPSHOT, SNAPSHOT_EMPTY, SNAPSHOT_MISSING, SnapshotMark};
 use crate::error::StageError;
 use crate::lookup_tables::LookupTables;
 use crate::pipe::Pipe;
@@ -360,6 +360,10 @@ impl StepRunner {
     /// The key that the `key` step gave the row which `change` replaces. `None` if no target has it.
     fn former_key(&self, steps: Steps<'_>, change: &Change) -> Result<Option<Bytes>, UnknownKey> {
         let input = &change.input;
+        // The source has found this key in its own output.
+        if steps.pipe.is_database_source() && input.header(SNAPSHOT_MISSING.as_bytes()).is_some() {
+            return Ok(input.key.clone());
+        }
         let keys = self.new_keys.get(&partition_of(input));
         let remembered = || keys?.get(input.key.as_deref()?);
         let of_old_row = || steps.new_key(change.old_row()?, true);

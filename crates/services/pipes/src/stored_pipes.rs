@@ -235,6 +235,10 @@ pub enum Change {
     Truncated(String, Vec<Truncation>),
     /// Ties the named pipe's progress to its target. The offsets of another target are deleted first.
     AdoptTarget(String),
+    /// The same for a pipe of `keld pipe run` with these settings.
+    AdoptStandaloneTarget(String, Settings),
+    /// Like [`Self::Starts`], for a pipe of `keld pipe run`.
+    StandaloneStarts(String, InputStarts),
     /// Ends the positions that the destination of the named pipe stores. The pipe need not exist.
     Reset(String),
     /// Stores the generation that the named pipe had in another cluster.
@@ -698,13 +702,14 @@ impl State {
             }
             Change::Starts(name, starts) => declared(name).map(|_| self.add_starts(name, starts)),
             Change::Truncated(name, found) => Ok(self.add_truncations(name, found)),
-            Change::AdoptTarget(name) => {
-                let (settings, known) = (&declared(name)?.settings, self.progress_of(name));
-                Ok(match known.has_other_target(settings) {
-                    true => self.start_over(name, &known.adopted(settings)),
-                    false => self.set_progress(name, &known.adopted(settings)),
-                })
+            Change::AdoptTarget(name) => Ok(self.adopt_target(name, &declared(name)?.settings)),
+            Change::AdoptStandaloneTarget(name, _) | Change::StandaloneStarts(name, _)
+                if self.pipes.contains_key(name) =>
+            {
+                Ok(Vec::new())
             }
+            Change::AdoptStandaloneTarget(name, settings) => Ok(self.adopt_target(name, settings)),
+            Change::StandaloneStarts(name, starts) => Ok(self.add_starts(name, starts)),
             Change::BeginRename(name, rename) => {
                 let mut progress = self.progress_of(name);
                 progress.pending_rename = Some(rename.clone());

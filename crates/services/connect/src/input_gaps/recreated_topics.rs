@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use keld_client::{Admin, ConfigResource, ConfigResourceType};
+use keld_client::Admin;
 use keld_node_requests::ListDeletedTopics;
 use keld_pipes::{GapCause, InputGap};
 use keld_types::{TopicId, TopicName};
@@ -12,6 +12,7 @@ use keld_types::{TopicId, TopicName};
 use super::GapRecorder;
 use crate::pipe_context::group_id;
 use crate::pipe_error::PipeError;
+use crate::step_runner::is_compacted;
 
 /// How long a pipe waits for the brokers' descriptions of a deleted topic.
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -38,10 +39,14 @@ impl GapRecorder<'_> {
         let assumed = DeletedInput { has_records: true, has_unread: !is_drained };
         let DeletedInput { has_records, has_unread } =
             self.describe(deleted).await.unwrap_or(assumed);
+        // A topic whose configs are denied may be compacted.
+        let has_keys = async || match is_compacted(&self.job.worker.client, topic.as_str()).await {
+            Err(PipeError::Denied(_)) => Ok(true),
+            known => known,
+        };
         let cause = if has_unread {
             GapCause::RecreatedUnread
-        } else if has_records && (self.job.pipe.writes_copies() || self.is_compacted(topic).await?)
-        {
+        } else if has_records && (self.job.pipe.writes_copies() || has_keys().await?) {
             GapCause::RecreatedKeyed
         } else {
             return Ok(());
@@ -80,15 +85,5 @@ impl GapRecorder<'_> {
                 .iter()
                 .any(|(index, (start, end))| committed.get(index).unwrap_or(start) < end),
         })
-    }
-
-    /// Whether `topic` keeps the latest value of each key, as far as the pipe's user may see.
-    async fn is_compacted(&self, topic: &TopicName) -> Result<bool, PipeError> {
-        let resource = ConfigResource::new(ConfigResourceType::Topic, topic.as_str());
-        let admin = Admin::new(self.job.worker.client.clone());
-        let described = admin.describe_configs(&[resource], false, false).await?;
-        let mut entries = described.into_values().flatten().flatten();
-        let policy = entries.find(|entry| entry.name == "cleanup.policy").and_then(|it| it.value);
-        Ok(policy.is_some_and(|it| it.contains("compact")))
     }
 }

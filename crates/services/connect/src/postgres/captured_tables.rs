@@ -108,6 +108,16 @@ pub(crate) struct TopicContent {
     /// Whether that snapshot has yet to write its first record.
     #[serde(skip)]
     pub(crate) awaits_offsets: bool,
+    /// The start of the newest snapshot that has deleted its missing rows. No row before it is live.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) swept: Option<SnapshotStart>,
+}
+
+/// The offset in each partition at which a snapshot begins.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct SnapshotStart {
+    pub(crate) topic_id: String,
+    pub(crate) offsets: Vec<i64>,
 }
 
 impl TopicContent {

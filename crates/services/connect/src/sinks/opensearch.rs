@@ -39,7 +39,7 @@ use self::api::{SearchApi, url_of};
 use self::cuts::Cuts;
 use self::document_ids::{DocumentIds, IdMode, Target};
 use self::sweep::{Progress, Sweep};
-use self::unchanged_values::{fill, newest_snapshot, request_snapshot};
+use self::unchanged_values::{fill, request_snapshot};
 use super::http::{HEADER, endpoint, head, retriable, summary, value};
 use crate::connector_traits::{
     Batch, Review, Sink, SinkContext, SinkFuture, SinkKind, WriteOutcome,
@@ -424,7 +424,8 @@ impl OpenSearchSink {
             let topic = batch.partition.topic.as_str();
             let mut snapshot = None;
             if !unknown.is_empty() {
-                snapshot = Box::pin(newest_snapshot(&self.api.ctx, topic)).await?;
+                let ctx = &self.api.ctx;
+                snapshot = Box::pin(ctx.tables.newest_snapshot(&ctx.worker.client, topic)).await?;
             }
             // If a later snapshot has the whole row, the record is skipped.
             let blocked = unknown

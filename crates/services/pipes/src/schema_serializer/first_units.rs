@@ -4,9 +4,10 @@
 //! first value decides the field's unit or scale, and a later time is converted to it.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
-use keld_schemas::{DataType, Leaf, LogicalType, TypeTree, convert_count};
+use keld_schemas::{DataType, Leaf, LogicalType, TypeTree, convert_count, decimal};
+use parking_lot::Mutex;
 use serde_json::Value;
 
 /// The units by the path of their field: nanoseconds for a count, and the scale for bytes. The schema
@@ -17,21 +18,57 @@ pub struct FirstUnits(Arc<Mutex<BTreeMap<String, i64>>>);
 impl FirstUnits {
     /// The units so far, for storage.
     pub fn to_map(&self) -> BTreeMap<String, i64> {
-        self.units().clone()
+        self.0.lock().clone()
     }
 
     /// Adds the units that an earlier run has stored.
     pub fn restore(&self, stored: BTreeMap<String, i64>) {
-        self.units().extend(stored);
-    }
-
-    fn units(&self) -> MutexGuard<'_, BTreeMap<String, i64>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().extend(stored);
     }
 
     fn first(&self, path: &str, own: i64) -> i64 {
-        let mut units = self.units();
+        let mut units = self.0.lock();
         units.get(path).copied().unwrap_or_else(|| *units.entry(path.to_owned()).or_insert(own))
+    }
+
+    /// Notes the units of the times in `types`, at `path`. Returns whether any has had another.
+    pub fn note(&self, types: &TypeTree, path: &str) -> bool {
+        let note = |name: &str, types: &TypeTree| self.note(types, &format!("{path}.{name}"));
+        match types.encoding() {
+            TypeTree::Leaf(leaf) => unit_ns(*leaf).is_some_and(|own| self.first(path, own) != own),
+            TypeTree::Object(fields) => (fields.listed.iter())
+                .fold(note("*", &fields.others), |any, (name, it)| any | note(name, it)),
+            TypeTree::Array(items) => (items.listed.values())
+                .fold(note("*", &items.others), |any, it| any | note("*", it)),
+            _ => false,
+        }
+    }
+
+    /// Gives the times in the JSON `value`, at `path`, their first unit. A finer one becomes a fraction.
+    pub fn rescale(&self, value: &mut Value, types: &TypeTree, path: &str) {
+        match (value, types.encoding()) {
+            (Value::Object(values), TypeTree::Object(fields)) => {
+                for (name, value) in values {
+                    let own = if fields.listed.contains_key(name) { name } else { "*" };
+                    self.rescale(value, types.field(name), &format!("{path}.{own}"));
+                }
+            }
+            (Value::Array(values), TypeTree::Array(_)) => {
+                for (index, value) in values.iter_mut().enumerate() {
+                    self.rescale(value, types.item(index), &format!("{path}.*"));
+                }
+            }
+            (value, TypeTree::Leaf(leaf)) => {
+                let Some((count, own)) = value.as_i64().zip(unit_ns(*leaf)) else { return };
+                let first = self.first(path, own);
+                let exact = convert_count(count, own, first).map(Value::from).or_else(|| {
+                    let nanos = decimal::parse(&(i128::from(count) * i128::from(own)).to_string())?;
+                    (nanos / first).to_plain_string().parse().ok()
+                });
+                *value = exact.unwrap_or_else(|| count.into());
+            }
+            _ => {}
+        }
     }
 
     /// Converts the times in `value`, at `path`, for which `target` declares a plain number. The JSON
@@ -76,22 +113,17 @@ impl FirstUnits {
         target: &TypeTree,
         path: &str,
     ) -> Result<(), String> {
-        let own = match leaf {
-            Leaf::Count(of) => of.unit_ns(),
-            Leaf::ImpliedCount(_, unit_ns) => unit_ns,
-            Leaf::DurationCount(unit) => LogicalType::Time(unit).unit_ns(),
-            Leaf::Decimal { scale, .. } | Leaf::Digits(scale)
-                if matches!(target.leaf(), Some(Leaf::Bytes(_)))
-                    && !value.is_null()
-                    && self.first(path, scale) != scale =>
-            {
-                return Err(format!(
-                    "field {path} has stored decimals of another scale as plain bytes: give it a \
-                     decimal type"
-                ));
-            }
-            _ => return Ok(()),
-        };
+        if let Leaf::Decimal { scale, .. } | Leaf::Digits(scale) = leaf
+            && matches!(target.leaf(), Some(Leaf::Bytes(_)))
+            && !value.is_null()
+            && self.first(path, scale) != scale
+        {
+            return Err(format!(
+                "field {path} has stored decimals of another scale as plain bytes: give it a \
+                 decimal type"
+            ));
+        }
+        let Some(own) = unit_ns(leaf) else { return Ok(()) };
         let Some(count) = value.as_i64().filter(|_| is_plain_number(target)) else { return Ok(()) };
 
         let first = self.first(path, own);
@@ -105,6 +137,16 @@ impl FirstUnits {
             *value = converted?.into();
         }
         Ok(())
+    }
+}
+
+/// The nanoseconds in the unit of a count, unless a transform has assigned a plain number.
+fn unit_ns(leaf: Leaf) -> Option<i64> {
+    match leaf {
+        Leaf::Count(of) => Some(of.unit_ns()),
+        Leaf::ImpliedCount(_, unit_ns) => Some(unit_ns),
+        Leaf::DurationCount(unit) => Some(LogicalType::Time(unit).unit_ns()),
+        _ => None,
     }
 }
 

@@ -149,6 +149,8 @@ impl State {
             | Change::UpdateOwner { name, .. }
             | Change::Import { name, .. } => self.check_owner(name, requester),
             Change::Gap { .. }
+            | Change::AdoptStandaloneTarget(..)
+            | Change::StandaloneStarts(..)
             | Change::ImportGeneration(..)
             | Change::LetterKey { .. }
             | Change::Origin(..)

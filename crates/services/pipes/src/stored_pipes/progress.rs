@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{Record, State, encode};
+use crate::chosen_settings::Settings;
 use crate::input_gap::{InputGap, InputStarts};
 use crate::pipe::ConnectorTypes;
 use crate::pipe_definition::PipeDefinition;
@@ -25,6 +26,14 @@ impl State {
     pub(super) fn set_progress(&self, pipe: &str, new: &PipeProgress) -> Vec<Record> {
         let record = || (format!("progress/{pipe}").into_bytes(), encode(new));
         Vec::from_iter((self.progress_of(pipe) != *new).then(record))
+    }
+
+    pub(super) fn adopt_target(&self, pipe: &str, settings: &Settings) -> Vec<Record> {
+        let known = self.progress_of(pipe);
+        match known.has_other_target(settings) {
+            true => self.start_over(pipe, &known.adopted(settings)),
+            false => self.set_progress(pipe, &known.adopted(settings)),
+        }
     }
 
     /// Adds the starts of topics that are new, or have another ID. The first node to store one wins.

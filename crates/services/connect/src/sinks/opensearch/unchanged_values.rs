@@ -123,15 +123,6 @@ pub(super) async fn fill(
     Ok(unknown.into_iter().map(|(position, _)| position).collect())
 }
 
-/// The ID of the newest snapshot in `topic`, if one of Keld's sources writes it.
-pub(super) async fn newest_snapshot(
-    ctx: &SinkContext,
-    topic: &str,
-) -> Result<Option<i64>, PipeError> {
-    ctx.tables.refresh_if_allowed(&ctx.worker.client).await?;
-    Ok(ctx.tables.known(topic).map(|table| table.captured.snapshot))
-}
-
 /// Asks for a snapshot after the `newest`, because no document has the unchanged values of `item`.
 pub(super) fn request_snapshot(
     ctx: &SinkContext,

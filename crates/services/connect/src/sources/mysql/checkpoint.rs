@@ -17,6 +17,7 @@ use crate::pipe_error::PipeError;
 use crate::postgres::captured_tables::{self, CapturedTable, KEY_PREFIX, ResyncResponse, TableEnd};
 use crate::postgres::snapshot_offsets;
 use crate::source_offsets::{Position, PositionScope, Positions, to_value};
+use crate::sources::missing_rows::RowSweep;
 use crate::sources::stopped_tables;
 
 pub(super) const POSITION_KEY: &str = "binlog";
@@ -348,6 +349,18 @@ impl<'a> Checkpoint<'a> {
     /// Whether a repeated snapshot of `topic` has begun and not ended.
     pub(super) fn is_snapshot_open(&self, topic: &str) -> bool {
         self.descriptions.get(topic).is_some_and(|description| description.is_snapshot_open)
+    }
+
+    /// Deletes the rows that the repeated snapshot which ends with `last` lacks.
+    pub(super) async fn delete_missing_rows(&mut self, last: &Item) -> Result<(), MySqlError> {
+        let Some(mut sweep) = RowSweep::new(self.ctx, &self.descriptions, last) else {
+            return Ok(());
+        };
+        while let Some(deletes) = sweep.next(&mut self.positions.defects).await? {
+            Box::pin(self.write_rows(deletes)).await?;
+        }
+        self.update(&last.topic, |description| description.topic.swept = sweep.start);
+        Ok(())
     }
 
     /// Marks the next record of `topic` as the last of its snapshot.

@@ -203,7 +203,9 @@ impl Session<'_> {
         // Only the last record of a repeated snapshot says that it is complete.
         if is_repeated && range.next.is_none() {
             let last = items.pop().unwrap_or_else(|| rows.empty());
-            checkpoint.write_rows(std::mem::replace(&mut items, vec![last])).await?;
+            checkpoint.write_rows(items).await?;
+            Box::pin(checkpoint.delete_missing_rows(&last)).await?;
+            items = vec![last];
         }
         if !range.is_continued {
             checkpoint.capture.tables.invalid_dates.remove(table);

@@ -20,6 +20,7 @@ use crate::pipe_error::PipeError;
 use crate::postgres::captured_tables::{self, CapturedTable, KEY_PREFIX, ResyncResponse, TableEnd};
 use crate::postgres::snapshot_offsets;
 use crate::source_offsets::{Position, PositionScope, Positions, to_value};
+use crate::sources::missing_rows::RowSweep;
 use crate::sources::stopped_tables;
 
 /// The key under which the source stores its [`WalPosition`] in the positions topic.
@@ -301,9 +302,20 @@ impl<'a> Checkpoint<'a> {
         self.tables.get(topic).is_some_and(|table| table.is_snapshot_open)
     }
 
-    /// Writes the last record of a repeated snapshot, which tells sinks that it is complete.
+    /// Deletes the rows that a repeated snapshot lacks, and writes its last record, which tells sinks
+    /// that it is complete.
     pub(super) async fn end_repeated_snapshot(&mut self, last: Item) -> Result<(), PipeError> {
-        if let Some(table) = self.tables.remove(&last.topic) {
+        let mut swept = None;
+        if let Some(mut sweep) = RowSweep::new(self.ctx, &self.tables, &last) {
+            while let Some(deletes) = sweep.next(&mut self.positions.defects).await? {
+                let boundary = Some(deletes.len());
+                Box::pin(self.commit(deletes, boundary)).await?;
+            }
+            swept = sweep.start;
+        }
+
+        if let Some(mut table) = self.tables.remove(&last.topic) {
+            table.topic.swept = swept;
             self.store_table(&last.topic, CapturedTable { is_snapshot_open: false, ..table });
         }
         self.write(vec![last]).await
@@ -435,13 +447,8 @@ impl<'a> Checkpoint<'a> {
         if self.position.take().is_none() {
             return Ok(());
         }
-        tracing::warn!(
-            pipe = self.ctx.pipe.name,
-            "{reason}: taking a new snapshot of all tables; rows deleted meanwhile get no event"
-        );
-        self.reset_warning = Some(format!(
-            "{reason}, so all tables are read again; rows deleted meanwhile get no event"
-        ));
+        tracing::warn!(pipe = self.ctx.pipe.name, "{reason}: taking a new snapshot of all tables");
+        self.reset_warning = Some(format!("{reason}, so all tables are read again"));
         self.save().await
     }
 

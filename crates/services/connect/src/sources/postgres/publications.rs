@@ -420,8 +420,7 @@ impl Publications {
         if checkpoint.position.is_some() {
             tracing::warn!(
                 pipe = self.owner.pipe,
-                "capturing UPDATE and DELETE for {name} from now on: a snapshot follows, but rows \
-                 deleted before now get no event"
+                "capturing UPDATE and DELETE for {name} from now on: a snapshot follows"
             );
         }
         Ok(Ok(()))

@@ -82,4 +82,15 @@ fn no_record_that_a_pipe_writes_has_a_hidden_value() {
     await_status(&node, "keyed", "failed", "different rows would get the same key");
     assert!(!run("pipe describe keyed -o json", "").contains(CARD));
     assert!(!try_read(&node, "state", "%k\n").expect("read").concat().contains("4444"));
+
+    // A tombstone is the first record after a restart.
+    run("pipe pause file", "");
+    await_status(&node, "file", "paused", "");
+    run("produce rows -J", &json!({ "key": CARD, "value": null }).to_string());
+    run("pipe resume file", "");
+    let written = eventually("the file has the tombstone", || {
+        let text = fs::read_to_string(folder.path().join("rows-0.jsonl")).expect("read");
+        text.contains("__deleted").then(|| text.clone()).ok_or(text)
+    });
+    assert!(!written.contains(CARD), "{written}");
 }

@@ -34,14 +34,14 @@ fn steps(steps: &[&str]) -> Vec<String> {
 }
 
 #[track_caller]
-fn create_with(node: &TestNode, name: &str, settings: &[&str], transforms: &[&str]) {
+pub(super) fn create_with(node: &TestNode, name: &str, settings: &[&str], transforms: &[&str]) {
     let steps = steps(transforms);
     let steps: Vec<&str> = steps.iter().map(String::as_str).collect();
     create(node, name, &[settings, &steps].concat());
 }
 
 /// The sorted `email` of the rows that a consumer of `topic` has after applying every record.
-fn emails(node: &TestNode, topic: &str) -> Result<Vec<String>, String> {
+pub(super) fn emails(node: &TestNode, topic: &str) -> Result<Vec<String>, String> {
     let mut records = try_read(node, topic, "%T|%k|%s\n")?;
     records.sort_by_key(|record| record[..13].to_owned());
 
@@ -63,7 +63,7 @@ fn emails(node: &TestNode, topic: &str) -> Result<Vec<String>, String> {
 }
 
 #[track_caller]
-fn await_equal<T: PartialEq + std::fmt::Debug>(
+pub(super) fn await_equal<T: PartialEq + std::fmt::Debug>(
     what: &str,
     expected: &T,
     mut found: impl FnMut() -> Result<T, String>,

@@ -65,7 +65,14 @@ pub(super) struct Derivation {
 #[derive(Clone, Debug)]
 enum Kind {
     Outputs(Outputs),
-    DeadLetters { source: Source, live_topics: Arc<BTreeSet<String>> },
+    DeadLetters {
+        source: Source,
+        live_topics: Arc<BTreeSet<String>>,
+        /// Whether the letters' pipe has a `mask` or `remove`.
+        hides_fields: bool,
+        /// Whether the selection is a condition.
+        tests_values: bool,
+    },
 }
 
 /// The records that a pipe has written for the selected ones.
@@ -248,6 +255,8 @@ impl Derivation {
             kind: Kind::DeadLetters {
                 source: source.clone(),
                 live_topics: Arc::clone(live_topics),
+                hides_fields: steps.iter().any(Transform::is_protective),
+                tests_values: matches!(selection, Selection::Condition(_)),
             },
             is_guess: false,
         }
@@ -263,7 +272,7 @@ impl Derivation {
         self.relevance != Relevance::Unknown
             && match &self.kind {
                 Kind::Outputs(_) => true,
-                Kind::DeadLetters { source, live_topics } => {
+                Kind::DeadLetters { source, live_topics, .. } => {
                     LetterOrigin::all(record).any(|it| it.may_be_in(source, live_topics))
                 }
             }
@@ -283,7 +292,7 @@ impl Derivation {
                 is_suspect |=
                     record.key.as_ref().is_some_and(|it| outputs.compacted_keys.contains(it));
             }
-            Kind::DeadLetters { source, live_topics } => {
+            Kind::DeadLetters { source, live_topics, hides_fields, tests_values } => {
                 let mut origins: Vec<LetterOrigin<'_>> = LetterOrigin::all(record).collect();
                 origins.retain(|it| it.may_be_in(source, live_topics));
                 // The original may have expired, or been erased by an interrupted run.
@@ -296,7 +305,12 @@ impl Derivation {
                 let is_related =
                     origins.iter().any(|it| !self.is_guess || it.topic == source.topic);
                 // A selection cannot be tested on a record that the letter has only encrypted.
-                if is_related && keld_connect::has_hidden_value(record) {
+                let is_hidden = match (&record.key, &record.value) {
+                    (Some(key), _) if *hides_fields && key.contains(&b'*') => true,
+                    (None, value) => value.is_none() || *hides_fields && !*tests_values,
+                    (Some(_), value) => value.is_none() && *tests_values,
+                };
+                if is_related && is_hidden && keld_connect::has_original(record) {
                     return Verdict::Doubt;
                 }
                 is_suspect &= is_related;
