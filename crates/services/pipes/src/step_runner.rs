@@ -375,7 +375,9 @@ impl StepRunner {
         let has_looked = keys.is_some() || steps.pipe.is_database_source();
         let is_replaced =
             mark.id > 0 && (change.is_snapshot_row() || !mark.is_complete && has_looked);
-        let absent = || absent().or(is_replaced.then_some(None));
+        // The delete event of a key change removes the earlier row, and its insert replaces none.
+        let is_new = input.kind == RecordKind::Update && input.header(OLD_KEY.as_bytes()).is_some();
+        let absent = || absent().or((is_replaced || is_new && !steps.is_compacted).then_some(None));
 
         remembered().or_else(of_old_row).or_else(of_key).or_else(absent).ok_or_else(|| {
             let step = steps.pipe.steps.iter().rfind(|step| step.changes_key());

@@ -204,6 +204,14 @@ fn key_deletes_the_new_key_and_a_changed_one_or_stops() {
 }
 
 #[test]
+fn the_insert_of_a_key_change_needs_no_earlier_key() {
+    let mut insert = event("c", "", "a");
+    insert.headers.push((OLD_KEY.into(), Some(r#"{"id":2}"#.into())));
+    let outputs = copier(&["key .after.c"]).outputs(insert);
+    assert_eq!(Vec::from_iter(outputs.into_iter().map(|it| it.key)), [Some("a".into())]);
+}
+
+#[test]
 fn remembered_keys_stand_in_for_the_old_row() {
     let mut pipe = copier(&["key .after.c"]);
     pipe.runner.remember_keys("in", 0, true);

@@ -278,6 +278,8 @@ pub(super) struct Change {
     pub(super) key: String,
     /// The ID of the repeated snapshot that the record belongs to or follows.
     pub(super) snapshot: Option<String>,
+    /// Whether it deletes a row that a repeated snapshot lacks.
+    is_missing: bool,
     /// Null for a tombstone.
     pub(super) value: Value,
 }
@@ -347,6 +349,7 @@ impl Fixture {
             Change {
                 key: fields[0].to_owned(),
                 snapshot: snapshot.map(str::to_owned),
+                is_missing: fields[1].contains("__keld.snapshot.missing"),
                 value: serde_json::from_str(fields[2]).unwrap_or_default(),
             }
         };
@@ -364,7 +367,7 @@ impl Fixture {
     }
 
     /// Waits until replaying the topic of `table` gives its columns `id` and `n`. Returns the
-    /// records' operations, with `|` before each repeated snapshot.
+    /// records' operations, with `|` before each repeated snapshot and without that one's deletes.
     #[track_caller]
     pub(super) fn await_equal(&self, table: &str) -> String {
         let expected = self.server.sql(&format!("SELECT id, n FROM {table} ORDER BY id"));
@@ -377,10 +380,9 @@ impl Fixture {
                 if change.snapshot != snapshot {
                     snapshot = change.snapshot;
                     operations.push('|');
-                    rows.clear();
                 }
                 let op = change.value["op"].as_str().unwrap_or_default();
-                operations.push_str(op);
+                operations.push_str(if change.is_missing { "" } else { op });
                 let row = &change.value["after"];
                 match op {
                     "t" => rows.clear(),
