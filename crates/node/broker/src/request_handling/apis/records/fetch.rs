@@ -7,6 +7,7 @@
 mod partial_response;
 mod pipe_state;
 mod remote;
+mod topic_stamp;
 
 use self::partial_response::{Delay, PartitionResult, ReadLimits, ReadResult, Round};
 use super::RecordsApi;
@@ -70,6 +71,8 @@ struct Fetch {
     sync_status: SyncStatus,
     /// Whether another replica sent this fetch, to repair its log or to coordinate compaction.
     is_from_peer: bool,
+    /// The stamp of the first topic, if the request asks for it.
+    stamp: Option<bytes::Bytes>,
     /// Notified when one of the fetch session's idle partitions, which fetches skip, changes.
     /// `None` if the session does not track idle partitions.
     alarm: Option<Arc<SessionNotifier>>,
@@ -161,6 +164,13 @@ pub(crate) fn handle(
         }),
         sync_status,
         is_from_peer: replica_id < CONSUMER && peer_fetch::asks_for_extent(&request),
+        stamp: match request.unknown_tagged_fields.get(topic_stamp::TAG) {
+            // A request of a fetch session need not list the topics that it reads.
+            Some(_) if request.topics.len() == 1 && request.session_id == 0 => {
+                topic_stamp::of(&api.node_context, &request)
+            }
+            _ => None,
+        },
         bytes_min: bound(request.min_bytes).min(bytes_max),
         bytes_max,
         since,
@@ -667,6 +677,8 @@ impl Fetch {
             self.api.throttles.leader.record(round.throttled_bytes, now);
         }
         self.mark_idle(&round);
+        // Only a client that may read the topic gets its stamp.
+        let stamp = self.stamp.clone().filter(|_| round.results.iter().all(|it| it.read.is_ok()));
         let mut ranges = Vec::new();
         let mut endpoints = LeaderEndpoints::default();
         let mut results = Vec::with_capacity(round.results.len());
@@ -708,6 +720,9 @@ impl Fetch {
             node_endpoints: endpoints.named(),
             ..FetchResponse::default()
         };
+        if let Some(stamp) = stamp {
+            response.unknown_tagged_fields.insert(topic_stamp::TAG, stamp);
+        }
         if matches!(self.sync_status, SyncStatus::Probe) {
             SyncStatus::Probe.write(&mut response.unknown_tagged_fields);
         }
