@@ -64,6 +64,7 @@ Work with a Keld or Apache Kafka cluster:
   topic        create, list, describe, grow, delete and undelete topics
   produce      produce records from standard input or a file
   consume      consume or search records
+  get          print the current row of one key
   sql          query topics with SQL, and run live views
   dashboard    manage the console's dashboards
   group        inspect consumer groups and lag, reset offsets

@@ -166,6 +166,7 @@ fn object_topics_output_matches_the_docs() {
 #[test]
 fn sql_output_matches_the_docs() {
     let pages = [
+        ("applications/lookups.md", "## With SQL"),
         ("applications/sql.md", "## Common commands"),
         ("applications/streams-and-views.md", "## Choose a stream or a materialized view"),
     ];

@@ -12,6 +12,7 @@ use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::projection::ProjectionExec;
 
 use crate::scan::TopicScan;
+use crate::scan::key_index::equality;
 use crate::table::{RowSource, TableSpec};
 use crate::time_zone::localized_field;
 use crate::{ErrorKind, StatementContext};
@@ -52,17 +53,19 @@ impl TableProvider for TopicTable {
         if self.spec.rows == RowSource::View { TableType::View } else { TableType::Base }
     }
 
-    /// Conditions only narrow the offset ranges, so DataFusion evaluates them again. They cannot
-    /// narrow `latest()`: an excluded record may replace an included one.
+    /// Conditions only narrow the offset ranges or select a key, so DataFusion evaluates them again.
+    /// They cannot narrow the ranges of `latest()`: an excluded record may replace an included one.
     fn supports_filters_pushdown(
         &self,
         filters: &[&Expr],
     ) -> datafusion::error::Result<Vec<TableProviderFilterPushDown>> {
-        let support = match self.spec.rows {
-            RowSource::Records => TableProviderFilterPushDown::Inexact,
-            RowSource::Latest | RowSource::View => TableProviderFilterPushDown::Unsupported,
+        let support = |filter: &&Expr| match self.spec.rows {
+            RowSource::Latest | RowSource::View if equality(filter).is_none() => {
+                TableProviderFilterPushDown::Unsupported
+            }
+            _ => TableProviderFilterPushDown::Inexact,
         };
-        Ok(vec![support; filters.len()])
+        Ok(filters.iter().map(support).collect())
     }
 
     async fn scan(
@@ -77,10 +80,9 @@ impl TableProvider for TopicTable {
         })?;
         let all = || (0..self.schema.fields().len()).collect();
         let projection: Vec<usize> = projection.cloned().unwrap_or_else(all);
-        let threads = state.config().target_partitions();
         let wanted = self.schema.project(&projection)?;
-        let scan =
-            TopicScan::plan(context, &self.spec, projection, filters, limit, threads).await?;
+        let scan = TopicScan::plan(context, &self.spec, projection, filters, limit, state.config())
+            .await?;
         with_types(Arc::new(scan), &wanted)
     }
 }

@@ -17,6 +17,7 @@ use datafusion::physical_plan::stream::RecordBatchReceiverStreamBuilder;
 use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties,
 };
+use datafusion::prelude::SessionConfig;
 use keld_record::Record;
 use tokio::sync::mpsc::Sender;
 
@@ -24,10 +25,13 @@ use crate::change_events::unchanged_warning;
 use crate::decode::RecordDecoder;
 use crate::table::{RowSource, TableSpec};
 use crate::{ErrorKind, OffsetRange, Progress, Result, StatementContext};
+use key_index::{Key, KeyColumns, KeyIndexes, KeyReader};
 
-mod latest;
+pub(crate) mod key_index;
+pub(crate) mod latest;
 mod pushdown;
 mod range_reader;
+mod removals;
 
 pub use range_reader::RangeReader;
 
@@ -58,6 +62,9 @@ struct Scan {
     table: Arc<TableSpec>,
     projection: Vec<usize>,
     limit: Option<usize>,
+    /// The key that the query selects, and the index that can find it.
+    key: Option<Key>,
+    index: Option<KeyReader>,
 }
 
 /// A [`RangeReader`] that reports its progress and loads the schemas of its records.
@@ -82,8 +89,9 @@ impl TopicScan {
         projection: Vec<usize>,
         filters: &[Expr],
         limit: Option<usize>,
-        threads: usize,
+        config: &SessionConfig,
     ) -> Result<Self> {
+        let threads = config.target_partitions();
         let snapshot = context.snapshot(&table.topic).await?;
         let (filters, limit) =
             if context.settings().disable_pushdown { (&[][..], None) } else { (filters, limit) };
@@ -101,11 +109,34 @@ impl TopicScan {
             EmissionType::Incremental,
             Boundedness::Bounded,
         ));
-        let scan =
-            Scan { context: Arc::clone(context), table: Arc::clone(table), projection, limit };
+        let (key, index) = selected_key(context, table, filters, config).await?;
+        let scan = Scan {
+            context: Arc::clone(context),
+            table: Arc::clone(table),
+            projection,
+            limit,
+            key,
+            index,
+        };
         Progress::add(&context.progress().offsets, offsets(streams.iter().flatten()));
         Ok(Self { scan: Arc::new(scan), streams, properties })
     }
+}
+
+/// The key that `filters` select among the latest rows, and its index if the server has indexes.
+async fn selected_key(
+    context: &StatementContext,
+    table: &Arc<TableSpec>,
+    filters: &[Expr],
+    config: &SessionConfig,
+) -> Result<(Option<Key>, Option<KeyReader>)> {
+    if table.rows == RowSource::Records {
+        return Ok((None, None));
+    }
+    let indexes = config.get_extension::<KeyIndexes>();
+    let selected = KeyColumns::of_filters(context, table, filters, indexes.is_some()).await?;
+    let (columns, key) = selected.unzip();
+    Ok((key, indexes.zip(columns).map(|(indexes, it)| KeyReader::new(indexes, table, it))))
 }
 
 fn offsets<'r>(ranges: impl IntoIterator<Item = &'r OffsetRange>) -> u64 {
@@ -160,9 +191,11 @@ impl Scan {
                 }
             }
         } else {
-            for (index, record) in
-                latest::newest_records(self, ranges, &writer.decoder, &memory).await?
-            {
+            let records = match self.look_up(ranges).await? {
+                Some(records) => records,
+                None => latest::newest_records(self, ranges, &writer.decoder, &memory).await?,
+            };
+            for (index, record) in records {
                 if writer.push(&ranges[index], &record)? {
                     writer.flush().await?;
                 }
@@ -170,6 +203,21 @@ impl Scan {
         }
         self.check_topic_id().await?;
         writer.flush().await
+    }
+
+    /// The newest records of the selected key with the indexes of their ranges, if an index has them.
+    async fn look_up(&self, ranges: &[OffsetRange]) -> Result<Option<Vec<(usize, Record)>>> {
+        let (Some(mut reader), Some(key)) = (self.index.clone(), &self.key) else {
+            return Ok(None);
+        };
+        let found = reader.find(&self.context, key).await?;
+        // The index may already have a partition that the statement does not know.
+        let found = found.filter(|it| it.records.iter().all(|(index, _)| *index < ranges.len()));
+        let Some(found) = found else { return Ok(None) };
+
+        latest::check_rows(&self.context, &self.table, found.is_snapshot_open, found.is_trimmed)
+            .await?;
+        Ok(Some(found.records))
     }
 
     /// Fetch requests name the topic, so they would continue in a recreated one.
@@ -247,7 +295,7 @@ impl BatchWriter<'_> {
 
 impl DisplayAs for TopicScan {
     fn fmt_as(&self, format: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Scan { table, limit, .. } = &*self.scan;
+        let Scan { table, limit, index, .. } = &*self.scan;
         let ranges = || self.streams.iter().flatten();
         let range =
             |it: &OffsetRange| format!("{}:{}..{}", it.partition.partition, it.start, it.end);
@@ -262,6 +310,12 @@ impl DisplayAs for TopicScan {
             format!("columns=[{}]", columns.join(", ")),
         ];
         parts.extend((table.rows != RowSource::Records).then(|| "rows=latest".to_owned()));
+        if let Some(reader) = index {
+            let all = table.sql_columns();
+            let names: Vec<&str> =
+                reader.columns.indexes.iter().map(|it| &*all[*it].name).collect();
+            parts.push(format!("index=[{}]", names.join(", ")));
+        }
         parts.extend(limit.map(|limit| format!("limit={limit}")));
         match format {
             DisplayFormatType::TreeRender => f.write_str(&parts.join("\n")),

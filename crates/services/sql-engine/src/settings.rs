@@ -32,7 +32,7 @@ const FIXED: &[(&str, &str, &[&str])] = &[
 const INFORMATIONAL: &[&str] = &["application_name", "client_min_messages", "extra_float_digits"];
 
 /// The settings of a session.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, PartialEq, Debug, Default)]
 pub struct Settings {
     /// `bad_records = 'skip'`: records that cannot be decoded are counted instead of failing the
     /// query.

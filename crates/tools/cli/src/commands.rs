@@ -41,16 +41,18 @@ use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::shared_arguments::topic_name;
 use keld_terminal::connection_arguments::{Connect, unread_settings};
 use keld_terminal::exit_status::finish;
+use keld_terminal::get_arguments::GetArgs;
 use keld_terminal::outages::run_read_only;
 use keld_terminal::output::OutputFormat;
 use keld_terminal::sql_arguments::SqlArgs;
 use keld_terminal::stdio::Terminal;
 
 /// The name and summary of each subcommand.
-pub(crate) const NAMES: [(&str, &str); 24] = [
+pub(crate) const NAMES: [(&str, &str); 25] = [
     ("topic", "Create, list, describe, grow and delete topics"),
     ("produce", "Produce records from standard input or a file"),
     ("consume", "Consume or search records"),
+    ("get", "Print the current row of one key"),
     ("sql", "Query topics with SQL, and run live views"),
     ("dashboard", "Manage the console's dashboards"),
     ("group", "Inspect consumer groups and lag, reset offsets"),
@@ -92,6 +94,9 @@ enum Verb {
     /// Consume records.
     #[command(after_help = consume::EXAMPLES)]
     Consume(consume::Consume),
+    /// Print the current row of one key.
+    #[command(after_help = sql::GET_EXAMPLES)]
+    Get(Box<GetArgs>),
     /// Query topics with SQL, and run live views.
     #[command(after_help = sql::EXAMPLES)]
     Sql(Box<SqlArgs>),
@@ -264,7 +269,8 @@ async fn dispatch(terminal: &mut Terminal, env: &Env, verb: Verb, words: &[Strin
         Verb::Topic(verb) => boxed(|| topic::run(terminal, env, verb)).await,
         Verb::Produce(verb) => boxed(|| produce::run(terminal, env, verb)).await,
         Verb::Consume(verb) => boxed(|| consume::run(terminal, env, verb)).await,
-        Verb::Sql(_) => sql::run(words.get(2..).unwrap_or_default()),
+        Verb::Get(_) => sql::run(&["--get"], words.get(2..).unwrap_or_default()),
+        Verb::Sql(_) => sql::run(&[], words.get(2..).unwrap_or_default()),
         Verb::Dashboard(verb) => boxed(|| dashboard::run(terminal, env, verb)).await,
         Verb::Group(verb) => boxed(|| group::run(terminal, env, verb)).await,
         Verb::Transaction(verb) => boxed(|| transaction::run(terminal, env, verb)).await,

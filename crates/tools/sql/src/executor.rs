@@ -7,10 +7,14 @@ use keld_sql_engine::statement::{Name, Query, Statement, TransactionCommand};
 use keld_sql_engine::table::Tables;
 use keld_sql_engine::{ErrorKind, Planned, Result, Rows, Session, SqlError, StatementContext};
 
+use crate::lookup_cache::Indexes;
+
 /// A session, and what it may do.
 pub(crate) struct Executor {
     pub(crate) session: Session,
     pub(crate) is_read_only: bool,
+    /// `None` outside a server.
+    pub(crate) indexes: Option<Indexes>,
     /// Whether the open transaction block has run a change. The command line holds none back.
     has_block_changed: bool,
 }
@@ -65,10 +69,14 @@ pub(crate) fn rename_refusal(name: &Name) -> SqlError {
 
 /// Starts a planned query, with warnings about the views that it reads.
 pub(crate) async fn run_query(
+    indexes: Option<&Indexes>,
     context: &Arc<StatementContext>,
     query: &Query,
-    planned: Planned,
+    mut planned: Planned,
 ) -> Result<Rows> {
+    if let Some(indexes) = indexes {
+        indexes.shared.offer(context, &mut planned);
+    }
     if !query.is_catalog() {
         keld_sql_views::warn_about_views(context, &planned.tables).await;
     }
@@ -77,7 +85,7 @@ pub(crate) async fn run_query(
 
 impl Executor {
     pub(crate) fn new(session: Session, is_read_only: bool) -> Self {
-        Self { session, is_read_only, has_block_changed: false }
+        Self { session, is_read_only, indexes: None, has_block_changed: false }
     }
 
     /// Runs `statement`, up to its first row. `context` collects its warnings.
@@ -133,7 +141,7 @@ impl Executor {
         Ok(match statement {
             Statement::Query(query) => {
                 let planned = session.plan(context, query, &Tables::new()).await?;
-                Response::Rows(run_query(context, query, planned).await?)
+                Response::Rows(run_query(self.indexes.as_ref(), context, query, planned).await?)
             }
             Statement::CopyOut(_) => {
                 return Err(ErrorKind::Unsupported

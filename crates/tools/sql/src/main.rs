@@ -13,12 +13,16 @@ use keld_command::command_error::{Failure, Outcome};
 use keld_command::sql_process;
 use keld_command::sql_tunnel::{self, TunnelNetwork};
 use keld_sql_engine::{Engine, STACK_BYTES, Settings, SqlError};
+use keld_terminal::get_arguments::GetArgs;
 use keld_terminal::sql_arguments::SqlArgs;
 use keld_terminal::stdio::Terminal;
 
 mod declarations;
 mod events;
 mod executor;
+mod get;
+mod get_command;
+mod lookup_cache;
 mod memory_guard;
 mod output;
 mod postgres;
@@ -39,19 +43,36 @@ struct Arguments {
     sql: SqlArgs,
 }
 
+/// Print the current row of one key.
+#[derive(Debug, Parser)]
+#[command(name = "keld-sql", bin_name = "keld get")]
+struct GetArguments {
+    #[command(flatten)]
+    get: GetArgs,
+}
+
 fn main() -> ExitCode {
-    let arguments = Arguments::parse().sql;
     keld_object_store::allow_msk_identity();
 
     // The main thread's stack is too small to plan a deeply nested statement.
     let worker = std::thread::Builder::new().stack_size(STACK_BYTES).spawn(move || {
         let mut terminal = Terminal::process();
-        let outcome = run(&arguments, &mut terminal);
+        // `keld get` puts this flag before its own arguments.
+        let mut words = std::env::args_os().skip(1).peekable();
+        let outcome = match words.peek().is_some_and(|word| word == "--get") {
+            true => get(&GetArguments::parse_from(words).get, &mut terminal),
+            false => run(&Arguments::parse().sql, &mut terminal),
+        };
         keld_terminal::exit_status::finish(&mut terminal, outcome)
     });
     // A panic has already printed its message.
     let code = worker.ok().and_then(|worker| worker.join().ok());
     ExitCode::from(code.and_then(|code| u8::try_from(code).ok()).unwrap_or(70))
+}
+
+fn get(arguments: &GetArgs, terminal: &mut Terminal) -> Outcome {
+    let mut builder = tokio::runtime::Builder::new_current_thread();
+    builder.enable_all().build()?.block_on(get_command::run(arguments, terminal))
 }
 
 fn run(arguments: &SqlArgs, terminal: &mut Terminal) -> Outcome {

@@ -1,4 +1,4 @@
-//! The server for PostgreSQL clients. `pgwire` supplies the messages.
+//! The server for PostgreSQL clients, and for lookups over HTTP. `pgwire` supplies the messages.
 //!
 //! Its query handlers are not used, because they buffer whole results and cannot cancel a query
 //! that has started to send rows.
@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use keld_client::Client;
 use keld_command::command_error::Failure;
-use keld_sql_engine::{Engine, Settings};
+use keld_sql_engine::{Engine, KeyIndexes, Settings, SqlError, StatementContext};
 use keld_terminal::sql_arguments::SqlArgs;
 use parking_lot::{Mutex, MutexGuard};
 use rustls::pki_types::pem::PemObject as _;
@@ -20,6 +20,8 @@ use tokio::net::TcpListener;
 use tokio::sync::{Notify, Semaphore};
 use tokio_rustls::TlsAcceptor;
 
+use crate::executor::Executor;
+use crate::lookup_cache::Indexes;
 use authentication::Authentication;
 
 mod authentication;
@@ -29,6 +31,7 @@ mod copy;
 mod data_rows;
 mod encoding;
 mod host_acls;
+pub(crate) mod http;
 mod portal;
 mod socket;
 mod startup;
@@ -46,6 +49,8 @@ pub(crate) struct Server {
     is_read_only: bool,
     authentication: Authentication,
     tls: Option<TlsAcceptor>,
+    indexes: Option<Arc<KeyIndexes>>,
+    http_connections: Semaphore,
     /// The sessions by process ID and secret key, for cancel requests.
     sessions: Mutex<HashMap<(i32, i32), Arc<Notify>>>,
     /// Why the process is about to exit, for the sessions with a running statement.
@@ -67,6 +72,7 @@ impl Server {
         client: Client,
         settings: Settings,
         address: SocketAddr,
+        indexes: Option<Arc<KeyIndexes>>,
     ) -> Result<Arc<Self>, Failure> {
         let options = &arguments.server;
         let files = options.tls_certificate.as_deref().zip(options.tls_key.as_deref());
@@ -80,10 +86,28 @@ impl Server {
             is_read_only: arguments.read_only,
             authentication,
             tls,
+            indexes,
+            http_connections: Semaphore::new(http::CONNECTIONS_MAX),
             sessions: Mutex::default(),
             exit_reason: OnceLock::new(),
         };
         Ok(Arc::new(server))
+    }
+
+    /// Starts a session that acts as the user of `client`.
+    fn executor(
+        &self,
+        client: &Client,
+        user: &str,
+        settings: Settings,
+    ) -> Result<Executor, SqlError> {
+        let session = self.engine.session(client.clone(), user, settings)?;
+        let mut executor = Executor::new(session, self.is_read_only);
+        executor.indexes = self.indexes.clone().map(|shared| Indexes {
+            shared,
+            connections: StatementContext::new(client, Settings::default()),
+        });
+        Ok(executor)
     }
 
     fn sessions(&self) -> MutexGuard<'_, HashMap<(i32, i32), Arc<Notify>>> {
@@ -91,7 +115,7 @@ impl Server {
     }
 
     pub(crate) fn session_count(&self) -> usize {
-        self.sessions().len()
+        self.sessions().len() + http::CONNECTIONS_MAX - self.http_connections.available_permits()
     }
 
     /// Ends the running statements and their sessions with a fatal error.

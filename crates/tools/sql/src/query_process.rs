@@ -15,11 +15,11 @@ use std::time::Duration;
 
 use keld_client::Client;
 use keld_command::command_error::Outcome;
-use keld_sql_engine::{Engine, Settings};
+use keld_sql_engine::{Engine, KeyIndexes, Settings};
 use keld_terminal::sql_arguments::SqlArgs;
 
-use crate::memory_guard;
 use crate::postgres::Server;
+use crate::{memory_guard, state_directory};
 
 /// The environment variable that marks the child.
 const VARIABLE: &str = "KELD_SQL_QUERY_PROCESS";
@@ -83,7 +83,9 @@ pub(crate) async fn run(
 ) -> Outcome {
     let listener = TcpListener::from(io::stdin().as_fd().try_clone_to_owned()?);
     let mut parent = UnixStream::from(io::stdout().as_fd().try_clone_to_owned()?);
-    let server = Server::new(arguments, engine, client, settings, listener.local_addr()?)?;
+    let directory = state_directory::of_indexes(arguments.server.state_dir.as_deref());
+    let indexes = Some(KeyIndexes::new(directory, &client));
+    let server = Server::new(arguments, engine, client, settings, listener.local_addr()?, indexes)?;
 
     listener.set_nonblocking(true)?;
     let accepting = tokio::spawn(Arc::clone(&server).accept(listener.try_into()?));

@@ -48,7 +48,7 @@ pub(crate) async fn run(
         let listener = postgres::listen(&options.listen)?;
         let address = listener.local_addr()?;
         // An invalid configuration must stop this process, not only its child.
-        Server::new(arguments, engine.clone(), client.clone(), settings.clone(), address)?;
+        Server::new(arguments, engine.clone(), client.clone(), settings.clone(), address, None)?;
         query_process::supervise(listener)?;
         terminal.line(format!("Listening for PostgreSQL clients on {address}"));
         terminal.flush();

@@ -46,6 +46,13 @@ pub(crate) fn prepare(chosen: Option<&Path>, cluster_id: &str) -> Result<PathBuf
     Ok(directory)
 }
 
+/// The directory of the key indexes, which last only as long as their process.
+pub(crate) fn of_indexes(chosen: Option<&Path>) -> PathBuf {
+    let root =
+        chosen.map_or_else(|| default_root().unwrap_or_else(|_| temporary_root()), Path::to_owned);
+    root.join("key-indexes")
+}
+
 /// Creates `keld/sql` in `$XDG_STATE_HOME` or `~/.local/state`.
 fn default_root() -> io::Result<PathBuf> {
     let variable =

@@ -6,6 +6,7 @@ pub mod consumer_output;
 pub mod delivery_tracker;
 pub mod escape_control_characters;
 pub mod exit_status;
+pub mod get_arguments;
 pub mod input;
 pub mod outages;
 pub mod output;

@@ -9,12 +9,13 @@ use datafusion::execution::memory_pool::MemoryReservation;
 use keld_record::{Header, Record};
 use keld_schemas::TypesHeader;
 
+use super::key_index::Key;
 use super::range_reader::size;
+use super::removals::Removals;
 use super::{Scan, TrackedReader};
-use crate::change_events::{is_replaced, is_truncation, lsn, snapshot_mark};
 use crate::decode::RecordDecoder;
-use crate::table::NO_KEY;
-use crate::{OffsetRange, Result, lost_rows};
+use crate::table::{NO_KEY, TableSpec};
+use crate::{OffsetRange, Result, StatementContext, lost_rows};
 
 /// The memory of a map entry and its allocations, besides the record's data.
 const ENTRY_BYTES: usize = 256;
@@ -37,26 +38,15 @@ pub(super) async fn newest_records(
     let clock = &*scan.context.client().env().clock;
     let mut partitions: Vec<HashMap<String, Record>> = vec![HashMap::new(); ranges.len()];
     let mut pass = ranges.to_vec();
-    let order = |record: &Record| (record.timestamp, lsn(&scan.table, record));
-    // The last `TRUNCATE` of each partition.
-    let mut truncations = vec![None; ranges.len()];
-    let mut started_snapshot = 0;
-    let mut complete_snapshot = 0;
+    let mut removals = Removals::new(ranges.len());
     for number in 0..PASSES_MAX {
         let slow_at = clock.monotonic() + SLOW_PASS;
-        for ((range, newest), truncation) in pass.iter().zip(&mut partitions).zip(&mut truncations)
-        {
+        for (index, (range, newest)) in pass.iter().zip(&mut partitions).enumerate() {
             let mut reader = TrackedReader::new(scan, range);
             while let Some(records) = reader.next().await? {
                 let (mut added, mut freed) = (0, 0);
                 for record in records {
-                    if scan.table.follows_snapshots() {
-                        let mark = snapshot_mark(&record);
-                        started_snapshot = mark.id.max(started_snapshot);
-                        complete_snapshot = mark.completed().max(complete_snapshot);
-                    }
-                    if is_truncation(&scan.table, scan.context.schemas(), &record) {
-                        *truncation = (*truncation).max(Some(order(&record)));
+                    if removals.add(&scan.table, scan.context.schemas(), index, &record) {
                         freed +=
                             newest.drain().map(|(_, it)| size(&it) + ENTRY_BYTES).sum::<usize>();
                         continue;
@@ -65,6 +55,9 @@ pub(super) async fn newest_records(
                         scan.context.bad_record(&range.partition, record.offset.get(), NO_KEY)?;
                         continue;
                     };
+                    if matches!(&scan.key, Some(Key::Record(wanted)) if *wanted != *key) {
+                        continue;
+                    }
                     let mut kept = detached(&record);
                     if scan.table.is_debezium
                         && let Some(previous) = newest.get(&*key)
@@ -97,25 +90,14 @@ pub(super) async fn newest_records(
             ));
         }
     }
-    if started_snapshot > complete_snapshot {
-        scan.context.progress().defect(format!(
-            "the source of {} is sending a new snapshot, so some rows may be out of date",
-            scan.table.name
-        ));
-    }
-
-    if scan.table.is_debezium && ranges.iter().any(|range| range.start > 0) {
-        lost_rows::report(&scan.context, &scan.table.topic).await?;
-    }
+    let is_trimmed = ranges.iter().any(|range| range.start > 0);
+    check_rows(&scan.context, &scan.table, removals.is_snapshot_open(), is_trimmed).await?;
 
     let mut newest: HashMap<String, (usize, Record)> = HashMap::new();
     for (index, records) in partitions.into_iter().enumerate() {
-        let others = truncations.iter().enumerate().filter(|(other, _)| *other != index);
-        let truncation = others.filter_map(|(_, it)| *it).max();
+        let is_removed = removals.of_partition(&scan.table, index);
         for (key, record) in records {
-            if truncation.is_some_and(|it| order(&record) < it)
-                || is_replaced(&record, complete_snapshot)
-            {
+            if is_removed(&record) {
                 continue;
             }
             match newest.entry(key) {
@@ -129,6 +111,26 @@ pub(super) async fn newest_records(
     Ok(records)
 }
 
+/// Reports why the latest rows of `table` may differ from those of its source.
+pub(crate) async fn check_rows(
+    context: &StatementContext,
+    table: &TableSpec,
+    is_snapshot_open: bool,
+    is_trimmed: bool,
+) -> Result<()> {
+    if is_snapshot_open {
+        context.progress().defect(format!(
+            "the source of {} is sending a new snapshot, so some rows may be out of date",
+            table.name
+        ));
+    }
+
+    if table.is_debezium && is_trimmed {
+        lost_rows::report(context, &table.topic).await?;
+    }
+    Ok(())
+}
+
 /// Copies a record, so that it does not keep its whole Fetch response in memory.
 fn detached(record: &Record) -> Record {
     let copy = |bytes: &Option<Bytes>| bytes.as_deref().map(Bytes::copy_from_slice);
@@ -139,7 +141,7 @@ fn detached(record: &Record) -> Record {
 }
 
 /// Gives `record` another value with the same types.
-fn replace_value(record: &mut Record, value: Vec<u8>) {
+pub(super) fn replace_value(record: &mut Record, value: Vec<u8>) {
     let header = Header::last_value(&record.headers, TypesHeader::VALUE)
         .and_then(|header| TypesHeader::transfer(header, record.value.as_deref()?, &value));
     if let Some(header) = header {

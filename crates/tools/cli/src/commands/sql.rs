@@ -1,4 +1,4 @@
-//! `keld sql`: replaces this process with the `keld-sql` executable.
+//! `keld sql` and `keld get`: replace this process with the `keld-sql` executable.
 
 use std::os::unix::process::CommandExt as _;
 
@@ -15,8 +15,16 @@ Examples:
 
 Every topic is a table. This command needs the keld-sql executable.";
 
-/// Runs `keld-sql` with `arguments`. Returns only if that fails.
-pub(super) fn run(arguments: &[String]) -> Outcome {
-    let error = sql_process::command()?.args(arguments).exec();
+pub(super) const GET_EXAMPLES: &str = "\
+Examples:
+  keld get customers anna
+  keld get shop.public.orders 17 -o json
+  keld get revenue '[\"eu\",2026]' --server http://127.0.0.1:5433
+
+The exit status is 1 if the key has no row. This command needs the keld-sql executable.";
+
+/// Runs `keld-sql` with the flags `mode`, and then `arguments`. Returns only if that fails.
+pub(super) fn run(mode: &[&str], arguments: &[String]) -> Outcome {
+    let error = sql_process::command()?.args(mode).args(arguments).exec();
     Err(Failure::failed(format!("cannot run keld-sql: {error}")))
 }

@@ -4,9 +4,11 @@ use std::sync::{Arc, OnceLock};
 
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::SchemaRef;
+use datafusion::common::{ParamValues, ScalarValue};
 use keld_sql_engine::statement::{CursorCommand, Query, Statement};
 use keld_sql_engine::table::Tables;
 use keld_sql_engine::{Planned, Rows, StatementContext};
+use parking_lot::Mutex;
 use pgwire::api::results::FieldInfo;
 use pgwire::messages::PgWireBackendMessage as Backend;
 use pgwire::messages::extendedquery::{Bind, PortalSuspended};
@@ -16,6 +18,7 @@ use super::data_rows;
 use super::encoding::{self, Parameter};
 use super::socket::{Failed, Socket};
 use crate::executor::{Executor, Response, returns_rows, run_query};
+use crate::lookup_cache::LookupCache;
 
 /// A parsed statement.
 pub(super) struct Prepared {
@@ -25,6 +28,9 @@ pub(super) struct Prepared {
     /// The tables as they were first planned. Clients keep the result's types, so a new sample
     /// must not change them.
     tables: OnceLock<Tables>,
+    lookup: LookupCache,
+    /// The parameters as they were last planned.
+    parameters: Mutex<Vec<Parameter>>,
 }
 
 pub(super) struct Portal {
@@ -44,7 +50,13 @@ struct Running {
 
 impl Prepared {
     pub(super) fn new(statement: Option<Statement>, declared_types: Vec<u32>) -> Arc<Self> {
-        Arc::new(Self { statement, declared_types, tables: OnceLock::new() })
+        Arc::new(Self {
+            statement,
+            declared_types,
+            tables: OnceLock::new(),
+            lookup: LookupCache::default(),
+            parameters: Mutex::default(),
+        })
     }
 
     async fn plan(
@@ -61,6 +73,32 @@ impl Prepared {
         }
         let parameters = Parameter::all(&planned.plan, &self.declared_types)?;
         Ok((planned, parameters))
+    }
+
+    /// Starts `query` with the parameters of `bind`. A compiled lookup is not planned again.
+    async fn run(
+        &self,
+        executor: &mut Executor,
+        context: &Arc<StatementContext>,
+        query: &Query,
+        bind: &Bind,
+    ) -> Result<Rows, Failed> {
+        if self.lookup.is_ready(context) {
+            let values = encoding::parameter_values(&self.parameters.lock(), bind)?;
+            if let Some(rows) = self.lookup.run(context, &scalars(&values)).await? {
+                return Ok(rows);
+            }
+        }
+
+        let (mut planned, parameters) = Box::pin(self.plan(executor, context, query)).await?;
+        let values = encoding::parameter_values(&parameters, bind)?;
+        let indexes = executor.indexes.as_ref();
+        self.lookup.note(indexes, context, query, &planned, &scalars(&values)).await;
+        if !parameters.is_empty() {
+            planned = planned.bind(values)?;
+        }
+        *self.parameters.lock() = parameters;
+        Ok(Box::pin(context.within_timeout(run_query(indexes, context, query, planned))).await?)
     }
 
     /// The parameters, and the columns if the statement returns rows.
@@ -83,6 +121,13 @@ impl Prepared {
             },
             None => (Vec::new(), None),
         })
+    }
+}
+
+fn scalars(values: &ParamValues) -> Vec<ScalarValue> {
+    match values {
+        ParamValues::List(values) => values.iter().map(|it| it.value.clone()).collect(),
+        ParamValues::Map(_) => Vec::new(),
     }
 }
 
@@ -124,14 +169,7 @@ impl Portal {
             let context = executor.session.begin();
             let rows = match statement {
                 Statement::Query(query) => {
-                    let (mut planned, parameters) =
-                        self.prepared.plan(executor, &context, query).await?;
-                    if !(parameters.is_empty() && self.bind.parameters.is_empty()) {
-                        planned =
-                            planned.bind(encoding::parameter_values(&parameters, &self.bind)?)?;
-                    }
-                    let running = run_query(&context, query, planned);
-                    context.within_timeout(running).await?
+                    self.prepared.run(executor, &context, query, &self.bind).await?
                 }
                 other => match executor.execute(&context, other).await? {
                     Response::Rows(rows) => rows,

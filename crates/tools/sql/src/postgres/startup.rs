@@ -18,7 +18,7 @@ use tokio::task::{JoinSet, unconstrained};
 use super::authentication::{Login, rejected};
 use super::connection::Connection;
 use super::socket::Socket;
-use super::{SESSIONS_MAX, Server};
+use super::{SESSIONS_MAX, Server, http};
 use crate::executor::Executor;
 
 /// The time within which a client must have authenticated.
@@ -50,6 +50,12 @@ impl Drop for Registration<'_> {
 
 /// Serves one connection to its end.
 pub(super) async fn serve(server: &Server, stream: TcpStream) -> io::Result<()> {
+    let mut first = [0];
+    tokio::time::timeout(STARTUP_TIMEOUT, stream.peek(&mut first)).await??;
+    if http::is_http(server, first[0]) {
+        return Box::pin(http::serve(server, stream, first[0])).await;
+    }
+
     let stream = stream.into_std()?;
     let (watcher, stream) =
         (TcpStream::from_std(stream.try_clone()?)?, TcpStream::from_std(stream)?);
@@ -154,12 +160,12 @@ async fn start(
     let random = client.env().random.next_u64();
     let mut settings = server.settings.clone();
     match apply_parameters(&startup, &mut settings)
-        .and_then(|()| server.engine.session(client.clone(), user, settings))
+        .and_then(|()| server.executor(&client, user, settings))
     {
-        Ok(session) => {
+        Ok(executor) => {
             socket.framed.set_state(PgWireConnectionState::ReadyForQuery);
             let key = ((random >> 33) as i32, random as i32);
-            Ok(Some((socket, Executor::new(session, server.is_read_only), client, key)))
+            Ok(Some((socket, executor, client, key)))
         }
         Err(error) => socket.refuse(error.kind.code(), error.message).await.map(|()| None),
     }

@@ -1,0 +1,348 @@
+"""A lookup by key gives the row of a scan, without reading the topic."""
+
+import base64
+import collections
+import contextlib
+import datetime
+import http.client
+import json
+import os
+import pathlib
+import re
+import signal
+import subprocess
+import urllib.parse
+import urllib.request
+from concurrent.futures import ThreadPoolExecutor
+
+import psycopg
+from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
+from support import (
+    BOOTSTRAP,
+    KELD,
+    NEW_YEAR_MS,
+    TIMEOUT_S,
+    Server,
+    create,
+    eventually,
+    flush,
+    producer,
+    seeded,
+    send,
+)
+from test_view_owners import SECURED, add_user, login
+from view_support import ViewTest, keld
+
+COMPACTED = {"cleanup.policy": "compact"}
+UNCHANGED = "__debezium_unavailable_value"
+
+
+def requests():
+    """The number of requests that the broker has served, by API."""
+    with urllib.request.urlopen(os.environ["METRICS"], timeout=TIMEOUT_S) as response:
+        found = re.findall(r'^keld_requests_total\{api="(\w+)"\} (\d+)', response.read().decode(), re.MULTILINE)
+    return collections.Counter({api: int(count) for api, count in found})
+
+
+def get(*arguments, bootstrap=BOOTSTRAP):
+    command = [KELD, "get", "-b", bootstrap, *arguments]
+    return subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT_S, check=False)
+
+
+def connect_http(server):
+    return contextlib.closing(http.client.HTTPConnection("127.0.0.1", server.port, timeout=TIMEOUT_S))
+
+
+def fetch(connection, topic, key, **headers):
+    connection.request("GET", f"/topics/{topic}/keys/{urllib.parse.quote(key, safe='')}", headers=headers)
+    response = connection.getresponse()
+    return response.status, json.load(response)
+
+
+def known_partitions(topic):
+    """Also refreshes the producer's metadata."""
+    return producer.list_topics(topic, TIMEOUT_S).topics[topic].partitions
+
+
+def stored_keys(topic):
+    settings = {"bootstrap.servers": BOOTSTRAP, "group.id": "unused", "enable.auto.commit": False}
+    with contextlib.closing(Consumer(settings | {"enable.partition.eof": True})) as consumer:
+        consumer.assign([TopicPartition(topic, 0, 0)])
+        keys = []
+        while not (record := consumer.poll(TIMEOUT_S)).error():
+            keys.append(record.key())
+        assert record.error().code() == KafkaError._PARTITION_EOF
+        return keys
+
+
+class Lookups(ViewTest):
+    def find(self, query, *values):
+        return self.connection.execute(query, values, prepare=True).fetchall()
+
+    def assert_compiled(self, query, values, rows):
+        """Repeated executions return `rows`, with one fetch each and none of the requests of planning."""
+        for _ in range(2):
+            self.assertEqual(self.find(query, *values), rows)
+        before = requests()
+        for _ in range(200):
+            self.assertEqual(self.find(query, *values), rows)
+        made = requests() - before
+        self.assertLess(made["ListOffsets"], 100, (query, made))
+        self.assertIn(made["Fetch"], range(200, 300), (query, made))
+
+    def test_random_changes_give_the_rows_of_a_scan(self):
+        random = seeded()
+        create("items", partitions=2, config={"retention.ms": "-1"})
+        scanner = self.enterContext(self.server.connect(options="-c pushdown=off"))
+        web = self.enterContext(connect_http(self.server))
+        partitions = 2
+        clock = NEW_YEAR_MS
+        headers = {}
+        # The keys and partitions whose next event may leave the large value out.
+        present = set()
+
+        def emit(number, operation, partition, more_headers=()):
+            nonlocal clock
+            clock += random.choice([0, 1, 5])
+            row = {"id": number, "n": random.randrange(1000), "large": f"text {clock}"}
+            if operation == "u" and (number, partition) in present and random.random() < 0.5:
+                row["large"] = UNCHANGED
+            has_row = operation in ("u", "r")
+            (present.add if has_row else present.discard)((number, partition))
+            event = {"before": None, "after": row if has_row else None, "source": {"lsn": clock}, "op": operation}
+            key = None if operation == "t" else f'{{"id":{number}}}'
+            options = {"partition": partition, "timestamp": clock - random.choice([0, 0, 9])}
+            send("items", event if operation else None, key, headers=headers | dict(more_headers), **options)
+
+        for number in range(8):
+            emit(number, "u", number % partitions)
+        for step in range(18):
+            match step % 9:
+                case 2:
+                    emit(None, "t", random.randrange(partitions))
+                    present.clear()
+                case 4:
+                    clock += 20
+                    headers = {"__keld.snapshot": str(clock)}
+                    present.clear()
+                    for number in random.sample(range(8), 3):
+                        emit(number, "r", number % partitions, {"__keld.snapshot.continues": ""})
+                case 6:
+                    partitions += 1
+                    keld("topic", "grow", "items", "-p", str(partitions))
+                    eventually("the partition", lambda last=partitions - 1: last in known_partitions("items"))
+            for _ in range(0 if step % 9 == 4 else 6):
+                emit(random.randrange(8), random.choice("uuuud") if step else "u", random.randrange(partitions))
+            if step % 9 == 7:
+                emit(random.randrange(8), None, random.randrange(partitions))
+            flush()
+
+            scanned = scanner.execute("select _key, id, n, large from latest(items)").fetchall()
+            for number in range(9):
+                key = f'{{"id":{number}}}'
+                rows = [row[1:] for row in scanned if row[0] == key]
+                self.assertEqual(self.find("select id, n, large from latest(items) where id = %s", number), rows, step)
+                self.assertEqual(self.find("select id, n, large from latest(items) where _key = %s", key), rows, step)
+                _, report = fetch(web, "items", str(number))
+                self.assertEqual([tuple(report["row"].values())] if report["row"] else [], rows, step)
+                self.assertEqual(report["scanned_offsets"], 0, step)
+
+    def test_views_are_found_by_their_key_columns(self):
+        create("clients", config=COMPACTED)
+        create("sales", partitions=3, config=COMPACTED)
+        send("clients", {"id": 1, "name": "Anna"}, "1")
+        for number in range(100):
+            sale = {"id": 100 + number, "client": 1, "region": "eu", "day": f"2026-01-0{1 + number % 2}"}
+            send("sales", sale, str(100 + number))
+        flush()
+        self.sql(
+            "create materialized view daily as select region, day, count(*) as n from latest(sales) group by 1, 2",
+            "create materialized view named as select s.id, c.name from latest(sales) s "
+            "join latest(clients) c on c.id = s.client",
+            "wait for daily",
+            "wait for named",
+        )
+
+        by_day = "select n + 1 from daily d where d.region = %s and day = %s limit 1"
+        self.assert_compiled(by_day, ["eu", datetime.date(2026, 1, 2)], [(51,)])
+        self.assert_compiled("select * from named where id = %s and name <> 'Bob'", [117], [(117, "Anna")])
+        self.assertIn("index=[id]", str(self.sql("explain select * from named where id = 117")))
+        self.assertEqual(self.sql("select name from named where id = 117"), [("Anna",)])
+        self.assertEqual(self.find("select id from named where id = %s", None), [])
+        self.assertNotIn("index=", str(self.sql("explain select * from named where name = 'Anna'")))
+        # The record keys have this column, but so many rows share its value that the index is given up.
+        self.assertEqual(self.sql("select count(*) from latest(sales) where client = 1"), [(100,)])
+
+        send("sales", None, "117")
+        flush()
+        self.sql("wait for daily", "wait for named")
+        self.assertEqual(self.find(by_day, "eu", datetime.date(2026, 1, 2)), [(50,)])
+        self.assertEqual(self.find("select * from named where id = %s and name <> 'Bob'", 117), [])
+        row = json.loads(get("daily", '["eu","2026-01-01"]', "--server", f"http://127.0.0.1:{self.server.port}").stdout)
+        self.assertEqual(row, {"region": "eu", "day": "2026-01-01", "n": 50})
+
+        self.sql("drop materialized view daily", "drop materialized view named")
+        with self.assertRaises(psycopg.errors.UndefinedTable):
+            self.find(by_day, "eu", datetime.date(2026, 1, 2))
+
+    def test_only_committed_records_count(self):
+        create("balances", partitions=3, config=COMPACTED)
+        writer = Producer({"bootstrap.servers": BOOTSTRAP, "transactional.id": "balances"})
+        writer.init_transactions(TIMEOUT_S)
+        query = "select cents from latest(balances) where _key = %s"
+
+        def write(cents):
+            writer.begin_transaction()
+            writer.produce("balances", json.dumps({"cents": cents}), "anna")
+            self.assertEqual(writer.flush(TIMEOUT_S), 0)
+
+        write(1)
+        writer.commit_transaction(TIMEOUT_S)
+        eventually("the commit", lambda: self.sql("select count(*) from balances") == [(1,)])
+        write(2)
+        self.assert_compiled(query, ["anna"], [(1,)])
+        writer.abort_transaction(TIMEOUT_S)
+        write(3)
+        self.assertEqual(self.find(query, "anna"), [(1,)])
+        writer.commit_transaction(TIMEOUT_S)
+        eventually("the commit", lambda: self.sql("select count(*) from balances") == [(2,)])
+        self.assertEqual(self.find(query, "anna"), [(3,)])
+
+        def read_own_writes(name):
+            own = Producer({"bootstrap.servers": BOOTSTRAP, "linger.ms": 0})
+            with self.server.connect() as connection:
+                for cents in range(40):
+                    own.produce("balances", json.dumps({"cents": cents}), name)
+                    self.assertEqual(own.flush(TIMEOUT_S), 0)
+                    self.assertEqual(connection.execute(query, [name], prepare=True).fetchall(), [(cents,)])
+
+        with ThreadPoolExecutor() as threads:
+            list(threads.map(read_own_writes, "abcd"))
+
+    def test_erased_trimmed_and_recreated_records_are_gone(self):
+        # The topic is not compacted, so the erasure writes no tombstone.
+        create("people")
+        for name in ["anna", "bob", "carol"]:
+            send("people", {"mail": f"{name}@example.com"}, name)
+        flush()
+        query = "select mail from latest(people) where _key = %s"
+        self.assert_compiled(query, ["bob"], [("bob@example.com",)])
+
+        keld("topic", "erase", "people", "--key", "bob", "--execute")
+        self.assertEqual(self.find(query, "bob"), [])
+        with connect_http(self.server) as web:
+            eventually("the new index", lambda: fetch(web, "people", "anna")[1]["scanned_offsets"] == 0)
+        keld("topic", "trim", "people", "--to", "1", "--execute")
+        self.assertEqual(self.find(query, "anna"), [])
+        self.assertEqual(self.find(query, "carol"), [("carol@example.com",)])
+
+        keld("topic", "delete", "people")
+        create("people")
+        for _ in range(5):
+            send("people", {"mail": "dave@example.com"}, "dave")
+        flush()
+        self.assertEqual(self.find(query, "carol"), [])
+        self.assertEqual(self.find(query, "dave"), [("dave@example.com",)])
+
+    def test_the_files_have_no_readable_record(self):
+        create("secrets", config=COMPACTED)
+        for number in range(2000):
+            send("secrets", {"text": "confidential " * 8}, f"customer-{number}")
+        flush()
+        self.assertEqual(self.sql("select count(*) from latest(secrets) where _key = 'customer-7'"), [(1,)])
+
+        files = [it for it in pathlib.Path(self.server.directory.name, "key-indexes").rglob("*") if it.is_file()]
+        stored = b"".join(it.read_bytes().rstrip(b"\0") for it in files)
+        self.assertGreater(len(stored), 200_000)
+        self.assertFalse(b"confidential" in stored or b"customer-" in stored)
+
+    def test_a_tombstone_that_compaction_has_removed_counts(self):
+        eager = {"segment.ms": "1", "delete.retention.ms": "0", "min.cleanable.dirty.ratio": "0"}
+        create("flags", config=COMPACTED | eager)
+        send("flags", {"n": 1}, "old")
+        flush()
+        query = "select n from latest(flags) where _key = %s"
+        self.assertEqual(self.find(query, "old"), [(1,)])
+
+        def is_compacted():
+            send("flags", {"n": 2}, "new")
+            flush()
+            return b"old" not in stored_keys("flags")
+
+        lists = pathlib.Path(f"/proc/{self.server.process.pid}/task").glob("*/children")
+        (queries,) = (int(pid) for it in lists for pid in it.read_text().split())
+        os.kill(queries, signal.SIGSTOP)
+        try:
+            send("flags", None, "old")
+            eventually("compaction", is_compacted)
+        finally:
+            os.kill(queries, signal.SIGCONT)
+        self.assertEqual(self.find(query, "old"), [])
+
+    def test_keld_get_works_with_and_without_a_server(self):
+        create("paths", partitions=2, config=COMPACTED)
+        send("paths", {"n": 1}, "a/b?c é", partition=1, timestamp=NEW_YEAR_MS)
+        flush()
+        server = ["--server", f"http://127.0.0.1:{self.server.port}"]
+        for flags, scanned in [([], 1), (server, 0)]:
+            self.assertEqual(get("paths", "a/b?c é", *flags).stdout, '{"n":1}\n')
+            report = json.loads(get("paths", "a/b?c é", "--json", *flags).stdout)
+            self.assertGreater(report.pop("as_of_ms"), NEW_YEAR_MS)
+            found = {"topic": "paths", "key": "a/b?c é", "row": {"n": 1}, "partition": 1, "offset": 0}
+            self.assertEqual(report, found | {"timestamp_ms": NEW_YEAR_MS, "scanned_offsets": scanned, "warnings": []})
+            for topic, message in [("paths", "paths has no key x"), ("nowhere", "topic nowhere does not exist")]:
+                done = get(topic, "x", *flags)
+                self.assertEqual((done.returncode, done.stdout), (1, ""))
+                self.assertIn(message, done.stderr)
+
+        # The broker's HTTP port is no SQL server.
+        done = get("paths", "a/b?c é", "--server", os.environ["METRICS"].removesuffix("/metrics"))
+        self.assertEqual(done.stdout, '{"n":1}\n')
+        self.assertIn("warning: reading the whole topic", done.stderr)
+
+        with connect_http(self.server) as web:
+            self.assertEqual(fetch(web, "paths", "x")[0], 404)
+            self.assertEqual(fetch(web, "a%22b", "x")[0], 422)
+            self.assertEqual(fetch(web, "paths", "x", Host="shop.example")[0], 403)
+            self.assertEqual(fetch(web, "paths", "x", **{"Sec-Fetch-Site": "cross-site"})[0], 403)
+            self.assertEqual(fetch(web, "paths", "x", **{"Keld-Cluster-Id": "another"})[0], 421)
+
+    def test_every_caller_needs_read_on_the_topic(self):
+        create("payroll", config=COMPACTED)
+        send("payroll", {"cents": 5}, "anna")
+        flush()
+        # The server's own user has no ACL at all.
+        for user in ["service", "reader", "viewer"]:
+            add_user(user)
+        keld("acl", "add", "reader", "read", "-t", "payroll")
+        keld("acl", "add", "viewer", "describe", "-t", "payroll")
+        server = Server(*login("service"), bootstrap=SECURED, stderr=subprocess.DEVNULL)
+        self.addCleanup(server.close)
+        web = self.enterContext(connect_http(server))
+
+        def status(credentials):
+            basic = f"Basic {base64.b64encode(credentials.encode()).decode()}"
+            return fetch(web, "payroll", "anna", Authorization=basic)[0]
+
+        eventually("the ACL", lambda: status("reader:reader-secret") == 200)
+        callers = ["reader:reader-secret"] * 3 + ["viewer:viewer-secret", "reader:wrong"]
+        self.assertEqual([status(it) for it in callers], [200, 200, 200, 403, 401])
+        self.assertEqual(fetch(web, "payroll", "anna")[0], 401)
+
+        flags = ["payroll", "anna", "--json", "--server", f"http://127.0.0.1:{server.port}"]
+        self.assertEqual(json.loads(get(*flags, *login("reader"), bootstrap=SECURED).stdout)["scanned_offsets"], 0)
+        denied = get(*flags, *login("viewer"), bootstrap=SECURED)
+        self.assertEqual((denied.returncode, denied.stdout), (1, ""))
+
+        connection = self.enterContext(server.connect(user="reader", password="reader-secret"))
+
+        def is_denied():
+            try:
+                connection.execute("select cents from latest(payroll) where _key = %s", ["anna"], prepare=True)
+            except psycopg.errors.InsufficientPrivilege:
+                return True
+            return False
+
+        self.assertFalse(any(is_denied() for _ in range(4)))
+        keld("acl", "remove", "reader", "read", "-t", "payroll")
+        eventually("the denial", is_denied)
