@@ -10,6 +10,7 @@ import time
 from pathlib import Path
 
 import measure_idle
+import measure_lookup
 import measure_nexmark
 import measure_scan
 import psycopg  # type: ignore[import-not-found]
@@ -17,7 +18,12 @@ from processes import BenchmarkError, progress
 from publishing import publish, raw_result
 from testbed import Options, open_testbed
 
-MEASURES = {"scan": measure_scan.measure, "nexmark": measure_nexmark.measure, "idle": measure_idle.measure}
+MEASURES = {
+    "scan": measure_scan.measure,
+    "nexmark": measure_nexmark.measure,
+    "idle": measure_idle.measure,
+    "lookup": measure_lookup.measure,
+}
 
 RELEASE = Path("target/release")
 
@@ -45,7 +51,7 @@ def parse_arguments() -> tuple[list[str], Options]:
     measures = given.measures or list(MEASURES)
     if given.query and "nexmark" not in measures:
         parser.error("--query applies only to the measure `nexmark`")
-    if given.baseline and measures == ["idle"]:
+    if given.baseline and not {"scan", "nexmark"} & set(measures):
         parser.error("--baseline applies only to the measures `scan` and `nexmark`")
     if given.baseline and (given.keld_only or given.resume):
         parser.error("--baseline cannot be combined with --keld-only or --resume")

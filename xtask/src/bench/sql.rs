@@ -19,7 +19,7 @@ const REQUIREMENTS: &str = "bench/sql/requirements.txt";
 const FLINK_JSON_VERSION: &str = "2.2.1";
 
 const HELP: &str = "\
-Benchmarks SQL on topics against DuckDB and Flink SQL, and checks that the results are equal
+Benchmarks SQL on topics against DuckDB, Flink SQL and PostgreSQL, and checks the results
 
 Usage: cargo xtask bench sql [MEASURE…] [OPTIONS]
 
@@ -30,6 +30,7 @@ Measures:
   scan            time and CPU of a grouped count on JSON, Avro and Protobuf, beside DuckDB
   nexmark         throughput and memory of 21 Nexmark queries, beside Flink SQL
   idle            CPU time, descriptors and latency of 45 idle views
+  lookup          rate and latency of lookups among 10 million keys, beside PostgreSQL
 
 Options:
   --scale FACTOR  multiply data sizes and idle times, such as 0.1 for a smoke test [default: 1]
@@ -40,7 +41,7 @@ Options:
   --resume        continue an interrupted run of nexmark with the same binaries
   --binaries DIR  use keld and keld-sql from DIR instead of building them in target/release
 
-Requires Python 3.14, and for nexmark JDK 25 and Maven 3.10.
+Requires Python 3.14, for nexmark JDK 25 and Maven 3.10, and for lookup PostgreSQL's server.
 ";
 
 pub(super) fn run(arguments: &[String]) -> Result<()> {
@@ -51,7 +52,7 @@ pub(super) fn run(arguments: &[String]) -> Result<()> {
     }
     let mut script = Command::new(python()?);
     script.args(["-B", "bench/sql/sql_bench.py", "--work-directory", DIRECTORY]);
-    let runs_nexmark = has("nexmark") || !(has("scan") || has("idle"));
+    let runs_nexmark = has("nexmark") || !(has("scan") || has("idle") || has("lookup"));
     if runs_nexmark && !has("--baseline") && !has("--keld-only") {
         script.arg("--flink-class-path").arg(flink_class_path()?);
     }
