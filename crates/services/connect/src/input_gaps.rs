@@ -314,11 +314,8 @@ impl<'a> GapRecorder<'a> {
     }
 
     async fn newest_snapshot(&self, partition: &TopicPartition) -> Result<Option<i64>, PipeError> {
-        Ok(self
-            .job
-            .tables
-            .newest_snapshot(&self.job.worker.client, partition.topic.as_str())
-            .await?)
+        self.job.tables.refresh_if_allowed(&self.job.worker.client).await?;
+        Ok(self.job.tables.known(partition.topic.as_str()).map(|it| it.captured.snapshot))
     }
 
     async fn first_items(

@@ -15,6 +15,7 @@ use serde::Deserialize as _;
 use crate::config_store::PipeStore;
 use crate::position_reader::{PositionReader, TOPIC};
 use crate::postgres::captured_tables::CapturedTable;
+use crate::topic_origins::snapshot_origins;
 
 /// The text between the pipe and the topic in the key of a description.
 const INFIX: &str = "/*/table/";
@@ -108,14 +109,26 @@ impl InputTables {
         })
     }
 
-    /// The ID of the newest snapshot in `topic`, if one of Keld's sources writes it.
-    pub(crate) async fn newest_snapshot(
+    /// The captured table whose snapshots reach `topic` now, perhaps through other pipes, with its own
+    /// topic.
+    pub(crate) async fn origin(
         &self,
         client: &Client,
         topic: &str,
-    ) -> Result<Option<i64>, ClientError> {
+    ) -> Result<Option<(String, Arc<InputTable>)>, ClientError> {
         self.refresh_if_allowed(client).await?;
-        Ok(self.known(topic).map(|table| table.captured.snapshot))
+        if let Some(table) = self.known(topic) {
+            return Ok(Some((topic.to_owned(), table)));
+        }
+        let origins = Box::pin(snapshot_origins(client, topic)).await?.into_iter();
+        let mut tables: Vec<_> =
+            origins.filter_map(|it| Some((it.clone(), self.known(&it)?))).collect();
+        Ok(tables.pop().filter(|_| tables.is_empty()))
+    }
+
+    /// Whether a snapshot has been requested for `topic`.
+    pub(crate) fn has_request(&self, topic: &str) -> bool {
+        self.requested.lock().contains_key(topic)
     }
 
     /// The table of `topic` now.

@@ -69,6 +69,7 @@ mod task_scope;
 mod time_slice;
 mod topic_copier;
 mod topic_defects;
+mod topic_origins;
 mod topic_patterns;
 mod topic_sink;
 mod worker;

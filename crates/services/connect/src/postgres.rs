@@ -2,6 +2,7 @@
 
 pub(crate) mod captured_tables;
 pub(crate) mod config;
+mod renamed_columns;
 pub(crate) mod snapshot_offsets;
 mod startup;
 mod wire;

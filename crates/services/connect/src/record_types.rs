@@ -5,7 +5,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
-use std::time::Duration;
 
 use keld_client::{Client, ConsumerRecord};
 use keld_pipes::change_event::SnapshotMark;
@@ -13,18 +12,14 @@ use keld_pipes::postgres::{
     COLUMNS_HEADER, Column, declared_event_types, event_field_names, event_types,
     header_event_types,
 };
-use keld_pipes::{Classes, ConnectorTypes, Item, Payload, Pipe, Transform, TypeHeaders};
+use keld_pipes::{Item, Payload, Transform, TypeHeaders};
 use keld_schemas::TypeTree;
 
-use crate::config_store::PipeStore;
 use crate::input_tables::InputTables;
 use crate::pipe_context::consumed_item;
 use crate::pipe_error::PipeError;
 use crate::postgres::captured_tables::CapturedTable;
-use crate::topic_sink;
-
-/// The only type of pipe that copies events from topic to topic.
-const COPIERS: ConnectorTypes = ConnectorTypes { sources: &[], sinks: &[&topic_sink::KIND] };
+use crate::topic_origins::{copiers, origins};
 
 /// The size of the cache of tables, whose names come from records.
 const TABLES_MAX: usize = 10_000;
@@ -39,6 +34,8 @@ pub struct RecordTypes {
     tables: BTreeMap<(String, String), CachedTable>,
     /// The types of the last event's key, by topic.
     key_types: BTreeMap<String, TypeTree>,
+    /// The steps of the reader, which must know the present names of their columns.
+    pub(crate) steps: Vec<Transform>,
     /// Whether the reader keeps a copy of a table, and so needs the declarations of its columns.
     pub(crate) is_copy: bool,
     /// Whether the reader looks the columns of a topic up itself, and needs types only without them.
@@ -94,6 +91,7 @@ impl RecordTypes {
             sources: Arc::default(),
             tables: BTreeMap::new(),
             key_types: BTreeMap::new(),
+            steps: Vec::new(),
             is_copy: false,
             reads_undescribed: false,
             undescribed: BTreeMap::new(),
@@ -151,6 +149,9 @@ impl RecordTypes {
             }
             cached.table =
                 Box::pin(find_table(&self.client, &self.sources, &item.topic, &table)).await?;
+            if let Some(table) = &cached.table {
+                table.check_steps(&self.steps, |name| names.contains(name))?;
+            }
             cached.fields.extend(names.iter().cloned());
             cached.snapshot = cached.snapshot.max(snapshot);
         }
@@ -203,34 +204,11 @@ async fn find_table(
     if let Some(table) = sources.known(topic) {
         return Ok(Some(table.captured.clone()));
     }
-    let mut store = PipeStore::without_statuses(client);
-    match store.catch_up(Duration::ZERO).await {
-        Err(error) if error.is_topic_denied() => return Ok(None),
-        outcome => outcome?,
-    };
-    let pipes = store.state().pipes.iter();
-    let pipes: Vec<Pipe> = pipes.filter_map(|(name, it)| it.parse(name, COPIERS).ok()).collect();
-
+    let pipes = copiers(client).await?;
     let mut tables = Vec::new();
-    for origin in origins(&pipes, topic).unwrap_or_default() {
+    for origin in origins(&pipes, topic, |it| it.steps.iter().all(Transform::keeps_numbers)) {
         tables.extend(sources.known(&origin).map(|it| it.captured.clone()));
     }
     tables.retain(|table| table.name.as_ref().is_some_and(|(_, own)| own == name));
     Ok(tables.pop().filter(|_| tables.is_empty()))
-}
-
-/// The topics from which `pipes` copy to `topic`, at any distance. `None` if one may change a number.
-fn origins(pipes: &[Pipe], topic: &str) -> Option<BTreeSet<String>> {
-    let classes = Classes::default();
-    let mut origins = BTreeSet::new();
-    let mut pending = vec![topic];
-    while let Some(output) = pending.pop() {
-        for pipe in pipes.iter().filter(|pipe| pipe.output_topics(&classes).contains(output)) {
-            if !pipe.steps.iter().all(Transform::keeps_numbers) {
-                return None;
-            }
-            pending.extend(pipe.consumed_topics().filter(|it| origins.insert((*it).to_owned())));
-        }
-    }
-    Some(origins)
 }

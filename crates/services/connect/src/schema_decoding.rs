@@ -81,6 +81,7 @@ impl RecordDecoder {
     pub(crate) fn new(client: &Client, pipe: &Pipe, decoding: Decoding) -> Self {
         let mut types = RecordTypes::new(client);
         types.is_copy = decoding == Decoding::Columns { is_copy: true };
+        types.steps.clone_from(&pipe.steps);
         types.reads_undescribed = decoding == Decoding::Rows;
         Self {
             schemas: Schemas::new(client),

@@ -103,6 +103,8 @@ pub(crate) struct SourceWriter {
     letters: DeadLetters,
     /// Whether a dead letter needs a copy of its event from before the transforms.
     copies_input: bool,
+    /// Whether a `route` can take the rows of several tables.
+    merges_tables: bool,
     class_state: Mutex<ClassState>,
     budget: Mutex<MemoryBudget>,
     /// Notified when memory is returned to the budget.
@@ -170,6 +172,8 @@ impl SourceWriter {
         Self {
             letters: DeadLetters::new(job),
             copies_input: pipe.must_copy_input(),
+            merges_tables: pipe.steps.iter().any(|it| it.topic().is_some())
+                && !pipe.separates_tables(),
             client,
             pipe,
             classes,
@@ -269,8 +273,14 @@ impl SourceWriter {
 
         let is_copied = self.copies_input || item.parse_error.is_some();
         let input = is_copied.then(|| Box::new(OriginalRecord::of(&item)));
+        let own_topic = (self.merges_tables && item.has_other_tables).then(|| item.topic.clone());
         let carried = self.lookups.carry(&mut self.steps.lock(), &mut item, false);
-        let carried = carried.map_err(PipeError::config)?;
+        let mut carried = carried.map_err(PipeError::config)?;
+        if let Some(own_topic) = own_topic {
+            let is_written = |it: &mut Item| it.topic == own_topic || it.share_topic();
+            carried.removals.retain_mut(is_written);
+            carried.outcome = carried.outcome.map(|is_kept| is_kept && is_written(&mut item));
+        }
         for removal in carried.removals {
             removals.extend(Box::pin(self.place(classes, (removal, None), Ok(true), tally)).await?);
         }

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use keld_client::{Admin, Client, ClientError, ConfigResource, ConfigResourceType};
 use keld_env::Monotonic;
 use keld_pipes::change_event::{SNAPSHOT_MISSING, SnapshotMark, snapshot_end};
+use keld_pipes::shared_topics::SHARED;
 use keld_pipes::{Carried, Item, Payload, RecordKind, StepRunner, Transform, UnknownKey};
 use keld_types::Offset;
 
@@ -192,6 +193,14 @@ impl<'a> ConsumedSteps<'a> {
             }
         };
         let Carried { outcome, removals } = self.carry(job, &mut item).await?;
+        if follows_snapshots && outcome == Ok(true) && item.header(SHARED.as_bytes()).is_some() {
+            return Err(PipeError::config(format!(
+                "offset {} of partition {} empties or replaces one of several tables in its topic, and \
+                 the sink cannot tell their rows apart: give each table its own topic, or delete \
+                 those rows yourself and make `filter .op != t` the first step",
+                item.offset, item.partition
+            )));
+        }
 
         for mut removal in removals {
             if removal.kind == RecordKind::SnapshotEnd {

@@ -50,6 +50,7 @@ struct TopicCopier<'a> {
     lookups: &'a Lookups,
     steps: ConsumedSteps<'a>,
     to: &'a str,
+    merges_tables: bool,
     topics: Topics,
     decoder: RecordDecoder,
     type_headers: TypeHeaders,
@@ -124,6 +125,7 @@ impl<'a> TopicCopier<'a> {
             lookups,
             steps: ConsumedSteps::new(job, lookups),
             to,
+            merges_tables: job.pipe.consumed_topics().count() > 1 && !job.pipe.separates_tables(),
             topics: Topics::new(client, &job.permissions),
             decoder: RecordDecoder::new(client, &job.pipe, Decoding::Topic),
             type_headers: TypeHeaders::default(),
@@ -286,7 +288,7 @@ impl<'a> TopicCopier<'a> {
         let input = Input { source, is_typed, writes_types };
         if steps.is_empty() {
             self.decoder.types.apply(&mut item, writes_types).await?;
-            return Ok(self.place(item, &input).await?.map(Some));
+            return self.place(item, &input).await;
         }
 
         // Binary data may only look as if it had a schema. A step that needs JSON reports it.
@@ -326,7 +328,9 @@ impl<'a> TopicCopier<'a> {
                 restore(&mut removal);
             }
             let placed = Box::pin(self.place(removal, &input)).await?;
-            let removal = placed.map_err(|letter| rejected_removal(&letter))?;
+            let Some(removal) = placed.map_err(|letter| rejected_removal(&letter))? else {
+                continue;
+            };
             let is_same =
                 |it: &ProducerRecord| it.topic == removal.topic && it.value == removal.value;
             if !removals.iter().any(is_same) {
@@ -341,7 +345,7 @@ impl<'a> TopicCopier<'a> {
         if let Err(StageError { stage, error }) = carried.outcome {
             return Ok(Err(DeadLetter { item, stage, reason: error.to_string() }.into()));
         }
-        Ok(self.place(item, &input).await?.map(Some))
+        self.place(item, &input).await
     }
 
     /// Builds the record for a transformed `item`, and creates its topic if that is missing. The
@@ -350,7 +354,11 @@ impl<'a> TopicCopier<'a> {
         &mut self,
         mut item: Item,
         &Input { ref source, is_typed, writes_types }: &Input,
-    ) -> Result<Result<ProducerRecord, Box<DeadLetter>>, PipeError> {
+    ) -> Result<Result<Option<ProducerRecord>, Box<DeadLetter>>, PipeError> {
+        if self.merges_tables && !item.share_topic() {
+            return Ok(Ok(None));
+        }
+
         let steps = &self.job.pipe.steps;
         // A route to an input topic is refused as a loop, so only a route changes this.
         let topic = match item.topic == source.topic.as_str() {
@@ -388,7 +396,7 @@ impl<'a> TopicCopier<'a> {
         self.job.pipe.check_key(&item, limits.is_compacted).map_err(PipeError::config)?;
         let output = self.output(TopicName::new(topic), item, source.partition);
         Ok(match self.topics.violation(limits, &output).await {
-            None => Ok(output),
+            None => Ok(Some(output)),
             Some(reason) => Err(DeadLetter::rejected(output, reason).into()),
         })
     }

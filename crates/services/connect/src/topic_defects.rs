@@ -46,8 +46,8 @@ impl TopicDefects {
         };
         let topic = String::from_utf8_lossy(topic);
         let reason = format!(
-            "copies of {topic} lack rows or changes that went to {}, which has the reasons, such as \
-             max.message.bytes: correct them, and run keld pipe resync",
+            "copies of {topic} lack rows or changes that went to {}, which has the reasons: correct \
+             them, and run keld pipe resync",
             letter.topic
         );
         self.add(&topic, reason);

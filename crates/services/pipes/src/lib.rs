@@ -60,6 +60,7 @@ pub mod rows;
 mod schema_evolution;
 mod schema_serializer;
 mod secret_references;
+pub mod shared_topics;
 pub mod source_lag;
 mod step_runner;
 mod stored_pipes;

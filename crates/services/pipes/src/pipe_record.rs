@@ -82,6 +82,8 @@ pub struct Item {
     pub hidden_key: Option<HiddenKey>,
     /// Whether it is a dead letter's record, which a sink must write although it has passed its offset.
     pub is_redriven: bool,
+    /// Whether its database source captures other tables too.
+    pub has_other_tables: bool,
 }
 
 /// The effect of a record on the row of its key.

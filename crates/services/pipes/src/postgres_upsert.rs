@@ -26,7 +26,7 @@ use self::key_change::KeyChange;
 pub use self::stale_rows::{CREATE_STALE_ROWS, Referrer};
 pub use self::target_column::{TargetColumn, ValueRules, Writable};
 pub use self::truncation::Truncation;
-use crate::change_event::{ChangeKind, SnapshotMark, is_unchanged};
+use crate::change_event::{ChangeKind, ORDER, SnapshotMark, is_unchanged};
 use crate::pipe_record::{Item, Payload};
 use crate::postgres::{identifier, literal, quoted};
 
@@ -342,6 +342,17 @@ impl TargetTable {
                 .map(|it| (it, item.key_types.field(name)));
             let of_key = of_key.or(alone.map(|it| (it, &item.key_types)));
             let of_row = row.get(name).map(|it| (it, types.field(name)));
+            // The tombstone of this row would delete another one.
+            if let Some((key, (own, _))) = alone.zip(of_row).filter(|_| !is_delete)
+                && item.header(ORDER.as_bytes()).is_some()
+                && !new_table::is_same_text(key, own)
+            {
+                return Err(UpsertError::Table(format!(
+                    "a record's key is not its value of {name}, the primary key of table {}: make the \
+                     key's column the primary key, or add the step `key .after.{name}`",
+                    self.name
+                )));
+            }
             let found = if is_delete { of_key.or(of_row) } else { of_row.or(of_key) };
             let (found, types) = found.filter(|(value, _)| !value.is_null()).ok_or_else(|| {
                 let reason = format!(

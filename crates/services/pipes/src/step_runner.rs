@@ -5,6 +5,7 @@
 //! key, is deleted there. Each derived record is built from the input, and passes all steps itself.
 
 mod change;
+mod key_owners;
 mod new_keys;
 mod passes;
 mod pipe_ends;
@@ -18,6 +19,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use self::change::Change;
+use self::key_owners::KeyOwners;
 use self::new_keys::NewKeys;
 use self::reach::Shape;
 use self::truncation_times::TruncationTimes;
@@ -87,6 +89,7 @@ pub struct StepRunner {
     new_keys: BTreeMap<(String, i32), NewKeys>,
     /// For each input topic, the newest snapshot whose end all output topics have got.
     ended: BTreeMap<String, i64>,
+    owners: KeyOwners,
     times: TruncationTimes,
 }
 
@@ -126,6 +129,12 @@ impl StepRunner {
 
         let written = (carried.outcome == Ok(true)).then_some(&*item);
         self.end_snapshot(steps, &input, written, &mut carried.removals);
+        if let Some(key) = written.and_then(|it| it.key.as_deref())
+            && !input.kind.is_removal()
+            && steps.has(Transform::changes_key)
+        {
+            self.owners.note(key, &input);
+        }
         self.remember(steps, input, item, &carried)?;
         Ok(carried)
     }
@@ -205,7 +214,10 @@ impl StepRunner {
             steps.rekey_headers(&Change::new(input.clone(), None), item);
         }
 
-        let can_move = !is_kept || is_rekeyed || steps.has(|step| step.topic().is_some());
+        let can_move = !is_kept
+            || is_rekeyed
+            || input.key.is_none()
+            || steps.has(|step| step.topic().is_some());
         if !can_move || !matches!(input.kind, RecordKind::Update | RecordKind::Row) {
             return Ok(carried);
         }
@@ -216,6 +228,9 @@ impl StepRunner {
         }
 
         let change = Change::new(input.clone(), None);
+        if is_kept && input.key.is_none() && !is_rekeyed {
+            steps.insert_if_new(&change, item);
+        }
         let written = is_kept.then(|| steps.canonical(input, &item.topic));
         let shape = if change.has_envelope() { Shape::Event("u") } else { Shape::Plain };
         let mut former = steps.topics(&change, shape);
@@ -377,9 +392,14 @@ impl StepRunner {
             mark.id > 0 && (change.is_snapshot_row() || !mark.is_complete && has_looked);
         // The delete event of a key change removes the earlier row, and its insert replaces none.
         let is_new = input.kind == RecordKind::Update && input.header(OLD_KEY.as_bytes()).is_some();
-        let absent = || absent().or((is_replaced || is_new && !steps.is_compacted).then_some(None));
+        let had_no_row = (is_new || change.was_elsewhere()) && !steps.is_compacted;
+        let absent = || absent().or((is_replaced || had_no_row).then_some(None));
+        let of_same_row = || steps.new_key(change.same_row()?, true);
 
-        remembered().or_else(of_old_row).or_else(of_key).or_else(absent).ok_or_else(|| {
+        let found = remembered().or_else(of_old_row).or_else(of_key);
+        let found = found.or_else(of_same_row).or_else(absent);
+        let found = found.map(|key| key.filter(|key| !self.owners.is_taken(key, input)));
+        found.ok_or_else(|| {
             let step = steps.pipe.steps.iter().rfind(|step| step.changes_key());
             UnknownKey::NoOldRow {
                 step: step.map(|it| it.text.clone()).unwrap_or_default(),

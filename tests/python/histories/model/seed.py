@@ -11,9 +11,8 @@ from .events import UNCHANGED
 from .inputs import POISON_KEYS, SECRET, CompactedTopic, Table
 from .steps import HIDING, output_of, random_steps
 
-# Parts of the advice with which a pipe stops.
+# A part of the advice with which a pipe stops.
 GAP = "--accept-gaps"
-NO_LARGE_VALUE = "lacks an unchanged large"
 
 COMPACTION = "delete.retention.ms=1,min.cleanable.dirty.ratio=0,segment.ms=100"
 RETENTION = "retention.ms=100,segment.ms=100"
@@ -93,15 +92,7 @@ class Seed:
             steps = self.steps_at("sinks") + destination.own_steps()
             self.create_pipe(destination.pipe, {"from": topic} | destination.settings(), steps)
             self.destinations.append(destination)
-            if destination.IS_TABLE and self.may_lose_large_values():
-                self.excuses[destination.pipe].add(NO_LARGE_VALUE)
         self.compare()
-
-    def may_lose_large_values(self):
-        """Whether a row can enter a filter without its TOAST value, out of a snapshot's reach."""
-        has_filter = any(step.kind == "filter" for step in self.steps)
-        omits_values = isinstance(self.input, Table) and not self.input.has_old_rows
-        return self.place == "middle" and has_filter and omits_values
 
     def control(self, pipe, action):
         self.note(f"{action} {pipe}")

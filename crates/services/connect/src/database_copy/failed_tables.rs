@@ -52,8 +52,8 @@ impl<'a> FailedTables<'a> {
         if !self.job.pipe.writes_copies() || matches!(error, PipeError::Denied(_)) {
             return Ok(0);
         }
-        self.job.tables.refresh_if_allowed(&self.job.worker.client).await?;
-        let table = self.job.tables.known(topic.as_str());
+        let origin = self.job.tables.origin(&self.job.worker.client, topic.as_str()).await?;
+        let table = origin.map(|(_, table)| table);
         let table = table.filter(|it| replaces_rows || it.captured.resync.is_some());
         Ok(table.map_or(0, |it| it.captured.snapshot))
     }

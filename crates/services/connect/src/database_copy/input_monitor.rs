@@ -87,14 +87,17 @@ impl InputMonitor<'_> {
                 warnings.push(reason);
             }
 
-            let Some(table) = table else { continue };
-            if tables.awaits_snapshot(topic, &table) {
+            if tables.has_request(topic)
+                && let Some((origin, table)) = tables.origin(&worker.client, topic).await?
+                && tables.awaits_snapshot(topic, &table)
+            {
                 let store =
                     self.store.get_or_insert_with(|| PipeStore::without_statuses(&worker.client));
-                if let Err(error) = Box::pin(request_repair(store, topic, &table)).await {
+                if let Err(error) = Box::pin(request_repair(store, &origin, &table)).await {
                     warnings.push(format!("{topic} cannot be read again, because {error}"));
                 }
             }
+            let Some(table) = table else { continue };
             if !pipe.writes_copies() {
                 continue;
             }

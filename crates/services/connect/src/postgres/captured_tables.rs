@@ -12,6 +12,7 @@ use keld_types::TopicName;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::pipe_error::PipeError;
 use crate::position_reader;
 
 /// The key prefix under which the `postgres` source stores each captured table's columns among its
@@ -39,6 +40,9 @@ pub(crate) struct CapturedTable {
     /// `columns`. The others may only be missing from change events, as generated columns are.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) lost_columns: BTreeMap<String, Option<String>>,
+    /// For those of `former_columns` that vanished as a column appeared, the latter's present name.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) successors: BTreeMap<String, String>,
     /// Why no table has this name any more.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) end: Option<TableEnd>,
@@ -160,6 +164,7 @@ impl CapturedTable {
             name: Some(name),
             former_columns,
             lost_columns: known.map(|it| it.lost_besides(&columns)).unwrap_or_default(),
+            successors: known.map(|it| it.successors_among(&columns)).unwrap_or_default(),
             end: None,
             former_times: known.map(|it| it.times_lost_in(&columns)).unwrap_or_default(),
             retyped_columns: known.map(|it| it.retyped_among(&columns)).unwrap_or_default(),
@@ -343,10 +348,14 @@ pub(crate) fn note_columns(
     pipe: &Pipe,
     tables: &BTreeMap<String, CapturedTable>,
     items: &mut [Item],
-) {
+) -> Result<(), PipeError> {
     let mut known = BTreeMap::new();
     for item in items {
         let Some((topic, table)) = tables.get_key_value(&item.topic) else { continue };
+        if !known.contains_key(topic) {
+            table.check_steps(&pipe.steps, |_| true)?;
+        }
+        item.has_other_tables = tables.len() > 1;
         let (types, header) = known.entry(topic).or_insert_with(|| {
             let types = (!pipe.steps.is_empty()).then(|| event_types(&table.columns));
             (types, columns_header(&table.columns).filter(|_| pipe.uses_logical_types))
@@ -363,6 +372,7 @@ pub(crate) fn note_columns(
             item.headers.push((COLUMNS_HEADER.into(), header.clone()));
         }
     }
+    Ok(())
 }
 
 /// Updates `tables` for the `items` that `pipe` is about to write. Returns the positions to store

@@ -90,6 +90,19 @@ pub(super) async fn of_consumed(
             scan_input(client, topic, &mut candidates, &output_keys, &mut keys).await?;
         }
         candidates.iter().for_each(|candidate| ages[candidate.index] = candidate.age());
+
+        // Another input may have written the same row. Only timestamps order two topics.
+        candidates.retain(|candidate| output_keys[candidate.index].is_some());
+        let others = pipe.consumed_topics().filter(|other| *other != topic);
+        for other in others.filter(|_| merges_inputs(pipe) && !candidates.is_empty()) {
+            let foreign = |it: &Candidate<'_>| Item { partition: -1, ..it.item.clone() };
+            let items: Vec<Item> = candidates.iter().map(foreign).collect();
+            let copies = std::iter::zip(&candidates, &items);
+            let mut copies: Vec<_> =
+                copies.map(|(it, item)| Candidate::new(it.index, item, it.kind)).collect();
+            scan_input(client, other, &mut copies, &output_keys, &mut keys).await?;
+            copies.iter().filter(|it| it.has_newer).for_each(|it| ages[it.index] = Age::Superseded);
+        }
     }
 
     // The target shows what the pipe has made of the records that its input has lost.
@@ -167,6 +180,16 @@ fn replaces_by_key(pipe: &Pipe) -> bool {
     }
 }
 
+/// Whether equal keys of different inputs are the same row in the destination.
+fn merges_inputs(pipe: &Pipe) -> bool {
+    let is_fixed = |name| {
+        let place = pipe.options().text(name);
+        !place.is_empty() && !place.contains("{topic}")
+    };
+    (pipe.target_topic().is_some() || ["table", "index"].into_iter().any(is_fixed))
+        && !pipe.separates_tables()
+}
+
 /// The first offset of each partition of `topic` with a timestamp from `since_ms` on, or its end.
 async fn offsets_since(
     client: &Client,
@@ -223,7 +246,8 @@ async fn scan_input(
                 }
                 snapshot = snapshot.max(SnapshotMark::of(&later.headers).id);
                 if RecordKind::of(&later, false) == RecordKind::Truncation {
-                    candidates.iter_mut().for_each(|it| it.compare(&later));
+                    let own = candidates.iter_mut().filter(|it| it.item.topic == topic);
+                    own.for_each(|it| it.compare(&later));
                     continue;
                 }
 
@@ -241,7 +265,7 @@ async fn scan_input(
         }
     }
 
-    for candidate in candidates {
+    for candidate in candidates.iter_mut().filter(|it| it.item.topic == topic) {
         let Item { headers, timestamp_ms, .. } = candidate.item;
         candidate.has_newer |= SnapshotMark::of(headers).is_replaced_by(snapshot, *timestamp_ms);
     }

@@ -425,7 +425,8 @@ impl OpenSearchSink {
             let mut snapshot = None;
             if !unknown.is_empty() {
                 let ctx = &self.api.ctx;
-                snapshot = Box::pin(ctx.tables.newest_snapshot(&ctx.worker.client, topic)).await?;
+                let origin = Box::pin(ctx.tables.origin(&ctx.worker.client, topic)).await?;
+                snapshot = origin.map(|(_, table)| table.captured.snapshot);
             }
             // If a later snapshot has the whole row, the record is skipped.
             let blocked = unknown

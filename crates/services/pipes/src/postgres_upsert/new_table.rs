@@ -9,7 +9,7 @@ use keld_schemas::{Detail, Node, TypeTree};
 use serde_json::Value;
 
 use super::envelope::{self, Operation};
-use crate::change_event::SnapshotMark;
+use crate::change_event::{ORDER, SnapshotMark};
 use crate::pipe_record::Item;
 use crate::postgres::{Column, Type, identifier, quoted};
 
@@ -38,7 +38,10 @@ pub fn columns_for(items: &[Item], source: &[Column]) -> Vec<Column> {
                 names
             }
             Some(key) => {
-                let is_id = row.get("id").is_some_and(|id| is_same_text(id, &key));
+                // A `key` step may have taken the key of a change from another column that is equal now.
+                let is_ambiguous = item.header(ORDER.as_bytes()).is_some()
+                    && row.iter().any(|(name, it)| name != "id" && is_same_text(it, &key));
+                let is_id = !is_ambiguous && row.get("id").is_some_and(|id| is_same_text(id, &key));
                 if !is_id {
                     row_types.forget(&[RECORD_KEY]);
                     row.insert(RECORD_KEY.to_owned(), String::new().into());
@@ -123,7 +126,7 @@ pub fn create_statement(table: &str, columns: &[Column], type_names: &[String]) 
 }
 
 /// Whether two values are equal, apart from one being quoted.
-fn is_same_text(one: &Value, other: &Value) -> bool {
+pub(super) fn is_same_text(one: &Value, other: &Value) -> bool {
     let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     text(one) == text(other)
 }

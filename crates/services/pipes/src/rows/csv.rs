@@ -392,6 +392,11 @@ impl CsvParser {
 
         let mut row = Row::valid(line, key, Payload::Json(fields.into()));
         row.item.untyped = Some(options.decimal_mark);
+        for (name, given) in self.names.iter().zip(&self.header.cells) {
+            if name.len() != given.len() && !given.is_empty() {
+                row.item.note_repeated_column(name);
+            }
+        }
         for date in &options.dates {
             date.convert(&mut row.item).map_err(|error| RowError::Date(error.to_string()))?;
         }

@@ -10,6 +10,9 @@ use crate::pipe_record::{Item, Payload, RecordKind};
 use crate::postgres::{HAS_UNCHANGED, NEW_KEY, OLD_KEY};
 use crate::transform::Transform;
 
+/// The header of a delete event whose old row is known to belong in no topic that gets it.
+const ELSEWHERE: &str = "__keld.elsewhere";
+
 /// An input record before any step.
 pub(super) struct Change {
     pub(super) input: Item,
@@ -58,6 +61,17 @@ impl Change {
 
     pub(super) fn is_snapshot_row(&self) -> bool {
         self.envelope()["op"] == "r"
+    }
+
+    /// Whether an earlier pipe has seen that the deleted row was not in this topic.
+    pub(super) fn was_elsewhere(&self) -> bool {
+        self.event.as_ref().is_some_and(|event| event.header(ELSEWHERE.as_bytes()).is_some())
+    }
+
+    /// The record that wrote the old row, if this row of a snapshot has not changed.
+    pub(super) fn same_row(&self) -> Option<Item> {
+        let row = self.event.clone().filter(|_| self.is_snapshot_row())?;
+        Some(Item { kind: RecordKind::Event, literals: None, ..row })
     }
 
     fn envelope(&self) -> &Value {
@@ -131,6 +145,9 @@ impl Change {
         envelope["after"] = Value::Null;
         if !shows_old_row {
             envelope["before"] = key.map_or(Value::Null, Value::Object);
+            if self.has_old_row() {
+                delete.headers.push((ELSEWHERE.into(), Some("true".into())));
+            }
         }
         Some(self.removal(delete, RecordKind::Delete))
     }

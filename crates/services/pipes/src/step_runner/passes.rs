@@ -1,10 +1,12 @@
 //! The ways to run a pipe's steps on one record: to write it, or to learn its topic or its key.
 
 use bytes::Bytes;
+use serde_json::Value;
 
 use super::Steps;
 use super::change::Change;
 use super::reach::Shape;
+use crate::change_event::ORDER;
 use crate::error::StageError;
 use crate::pipe_record::{Item, Payload, RecordKind};
 use crate::postgres::{HAS_UNCHANGED, NEW_KEY, OLD_KEY};
@@ -89,6 +91,25 @@ impl Steps<'_> {
         };
         let is_kept = self.tables.run_steps(&mut row, &self.pipe.steps, &mut place).ok()?;
         is_kept.then(|| self.canonical(&change.input, &row.topic).to_owned())
+    }
+
+    /// Turns the update `item` of a table without a key into an insert, if its topic never got the old
+    /// row. A copy would look for that row.
+    pub(super) fn insert_if_new(self, change: &Change, item: &mut Item) {
+        let input = &change.input;
+        if input.header(ORDER.as_bytes()).is_none()
+            || !self.has(Transform::places_rows)
+            || self.has(|step| !step.depends_only_on_row() || step.has_path_to("op"))
+            || !change.has_old_row()
+            || self.topic_of_old_row(change).as_deref() == Some(self.canonical(input, &item.topic))
+        {
+            return;
+        }
+        if let Some(event) = item.json().ok().filter(|it| it["op"] == "u") {
+            event["op"] = "c".into();
+            event["before"] = Value::Null;
+            item.is_derived = true;
+        }
     }
 
     /// The key that the steps give `row`, if that is known. Unless the row `is_whole`, its missing

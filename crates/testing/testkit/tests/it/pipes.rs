@@ -1,6 +1,7 @@
 //! Pipes with stock clients, killed nodes and failing sinks. Every event must be accounted for.
 
 mod bad_records;
+mod chained_copies;
 mod connect_offsets;
 mod csv_json_input;
 mod debezium;

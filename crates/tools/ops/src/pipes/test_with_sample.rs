@@ -86,7 +86,7 @@ pub async fn test_sample(
             let topic = pipe.consumed_topics().next().map(str::to_owned).ok_or_else(|| {
                 Failure::failed("`from` has only patterns").with_hint("enter a sample")
             })?;
-            newest_items(admin, &pipe, &topic).await?
+            newest_items(admin, &pipe, &topic, NEWEST_RECORDS).await?
         }
         _ => {
             let now_ns = env.clock.wall_ms().saturating_mul(1_000_000);
@@ -111,11 +111,12 @@ pub(super) async fn newest_items(
     admin: &Admin,
     pipe: &Pipe,
     topic: &str,
+    count: usize,
 ) -> Result<Vec<Item>, Failure> {
     let query = RecordQuery {
         topic: topic.to_owned(),
         from: "newest".to_owned(),
-        count: NEWEST_RECORDS,
+        count,
         ..RecordQuery::default()
     };
     let records = Records::open(admin.client(), &query).await?.stored_page().await?;

@@ -11,6 +11,9 @@ use super::test_with_sample::newest_items;
 use super::validation::NewPipe;
 use crate::shared_reports::Note;
 
+/// Enough to meet an optional field.
+const SAMPLED_RECORDS: usize = 500;
+
 /// Warns about doubtful transforms, and about each `mask` or `remove` that receives some of `items`
 /// and changes none.
 pub fn transform_warnings(pipe: &Pipe, latest: &LookupTables, items: &[Item]) -> Vec<Note> {
@@ -58,7 +61,7 @@ pub async fn new_pipe_warnings(admin: &Admin, new: &NewPipe) -> Vec<Note> {
     let items = match first {
         Some(topic) if can_be_tried => {
             // The topic may not exist yet.
-            newest_items(admin, &pipe, topic).await.unwrap_or_default()
+            newest_items(admin, &pipe, topic, SAMPLED_RECORDS).await.unwrap_or_default()
         }
         _ => Vec::new(),
     };

@@ -1,5 +1,6 @@
 //! Asks a `postgres` source to read one table again, and follows the request.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use keld_client::Client;
@@ -12,6 +13,7 @@ use crate::input_tables::InputTable;
 use crate::postgres::captured_tables::{self, CapturedTable};
 use crate::source_offsets;
 use crate::topic_defects::TopicDefects;
+use crate::topic_origins::snapshot_origins;
 
 /// A stored request to read a table again.
 #[derive(Clone, Debug)]
@@ -45,7 +47,15 @@ impl Resync {
     ) -> Result<Self, CopyError> {
         let state = read_state(client).await?;
         let mut found = source_tables(client, &state).await?;
-        found.retain(|it| it.is_named(table) && pipe.is_none_or(|pipe| it.pipe.name == pipe));
+        // The name may be that of a topic which other pipes fill.
+        let origins = match found.iter().any(|it| it.is_named(table)) {
+            true => BTreeSet::new(),
+            false => snapshot_origins(client, table).await?,
+        };
+        found.retain(|it| {
+            (it.is_named(table) || origins.contains(&it.topic))
+                && pipe.is_none_or(|pipe| it.pipe.name == pipe)
+        });
         let source = match &found[..] {
             [only] => only,
             [] => {

@@ -53,6 +53,10 @@ impl TableCheck<'_> {
         }
         let cause = format!("the table of {topic} {cause}");
         let Some(input) = sources.known(topic).filter(|_| is_copy) else {
+            // The table may be captured behind other pipes.
+            if is_copy {
+                sources.request_snapshot(topic, after);
+            }
             return Some((TableState::Failed, format!("{cause}: {advice}")));
         };
         if input.captured.snapshot > after {

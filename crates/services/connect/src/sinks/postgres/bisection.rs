@@ -38,8 +38,9 @@ pub(super) struct Insertion {
 impl Insertion {
     /// Asks the source of `topic` for a snapshot, if only that can supply a row that a record needs.
     pub(super) fn request_missing_rows(&self, sources: &InputTables, topic: &TopicName) {
-        let source = sources.known(topic.as_str()).filter(|it| !it.captured.topic.lacks_snapshot);
-        if let Some(after) = source.and(self.incomplete_snapshot) {
+        let source = sources.known(topic.as_str());
+        let can_help = source.is_none_or(|it| !it.captured.topic.lacks_snapshot);
+        if let Some(after) = self.incomplete_snapshot.filter(|_| can_help) {
             sources.request_snapshot(topic.as_str(), after);
         }
     }

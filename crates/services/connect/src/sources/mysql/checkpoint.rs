@@ -214,7 +214,7 @@ impl<'a> Checkpoint<'a> {
                 }
             }
         }
-        captured_tables::note_columns(&self.ctx.pipe, &self.descriptions, &mut items);
+        captured_tables::note_columns(&self.ctx.pipe, &self.descriptions, &mut items)?;
         if let Some(counter) = &mut self.order {
             counter.number(&mut items, boundary);
         }

@@ -372,7 +372,7 @@ impl<'a> Checkpoint<'a> {
     /// [`WalBatch`].
     async fn commit(&mut self, items: Vec<Item>, boundary: Option<usize>) -> Result<(), PipeError> {
         let mut items = self.with_snapshot_ids(items);
-        captured_tables::note_columns(&self.ctx.pipe, &self.tables, &mut items);
+        captured_tables::note_columns(&self.ctx.pipe, &self.tables, &mut items)?;
         if let Some(counter) = &mut self.order {
             counter.number(&mut items, boundary);
             self.unsaved.push((COUNTER_KEY.to_owned(), Some(to_value(&*counter))));

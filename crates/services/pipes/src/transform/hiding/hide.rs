@@ -245,7 +245,24 @@ fn hide_in_messages(event: &mut Value, secret: &Secret<'_>) {
     {
         if name == "context" || provenance::is_repeated_message(name) {
             hide(value);
+        } else {
+            hide_in_prose(value, secret);
         }
+    }
+}
+
+/// Hides `secret` in the texts of several words in `value`, such as a stack trace. Another field that
+/// equals the secret may do so by chance.
+fn hide_in_prose(value: &mut Value, secret: &Secret<'_>) {
+    match value {
+        Value::Array(items) => items.iter_mut().for_each(|it| hide_in_prose(it, secret)),
+        Value::Object(fields) => fields.values_mut().for_each(|it| hide_in_prose(it, secret)),
+        Value::String(text) if *text != secret.text && text.contains(char::is_whitespace) => {
+            if let Some(hidden) = secret.hidden_in(text) {
+                *text = hidden;
+            }
+        }
+        _ => {}
     }
 }
 

@@ -41,6 +41,11 @@ impl Item {
             self.provenance.get_or_insert_default().repeats.extend(repeats);
         }
     }
+
+    /// Notes that the field `name` has a suffix because the header of its row repeats a column.
+    pub(crate) fn note_repeated_column(&mut self, name: &str) {
+        self.provenance.get_or_insert_default().repeats.push(name.to_owned());
+    }
 }
 
 /// Applies `parse`, the transform at `index`, and notes where its fields came from.
@@ -127,9 +132,13 @@ pub(super) fn repeats(item: &Item, field: &HiddenField) -> Vec<PathPattern> {
         is_message && is_repeated_message(name)
             || noted.contains(name) && without_suffix(name).is_some_and(|it| field.has_name(&[it]))
     };
-    let attributes = item.node().value.get("attrs").and_then(Value::as_object);
-    let names = attributes.into_iter().flat_map(|it| it.keys()).filter(is_copy);
-    names.filter_map(|name| PathPattern::parse(&format!(".attrs.\"{name}\"")).ok()).collect()
+    let value = item.node().value;
+    let (fields, parent) = match value.get("attrs") {
+        Some(attributes) => (attributes.as_object(), ".attrs"),
+        None => (value.as_object().filter(|_| !noted.is_empty()), ""),
+    };
+    let names = fields.into_iter().flat_map(|it| it.keys()).filter(is_copy);
+    names.filter_map(|name| PathPattern::parse(&format!("{parent}.\"{name}\"")).ok()).collect()
 }
 
 pub(super) fn is_repeated_message(name: &str) -> bool {

@@ -53,6 +53,22 @@ fn no_record_that_a_pipe_writes_has_a_hidden_value() {
     create(&node, "log", &["source=file", &paths, "to=log", "step.1=remove .attrs.card .msg"]);
     hidden("log", 2);
 
+    let table = folder.path().join("cards.csv");
+    fs::write(&table, format!("id,card,card\n1,{CARD},{CARD}\n")).expect("written");
+    let paths = format!("source.paths={}", table.display());
+    create(
+        &node,
+        "csv",
+        &["source=file", &paths, "source.format=csv", "to=csv", "step.1=mask .card"],
+    );
+    hidden("csv", 1);
+
+    let source = ["source=http", "source.listen=127.0.0.1:0", "to=traces", "step.1=mask .card"];
+    let event =
+        json!({ "msg": "failed", "card": CARD, "err": { "stack": format!("card {CARD}") } });
+    call(&create(&node, "traces", &source)[0], "POST", "/", &event).expect("a response");
+    hidden("traces", 1);
+
     // A topic and a sink: both images, the key, a failed step and an undecodable value.
     run("topic create rows -p 1", "");
     run("topic create state -p 1 -c cleanup.policy=compact", "");

@@ -36,7 +36,9 @@ impl Fixture {
     fn await_read_again(&self, topic: &str, first: &str, last: &str) {
         self.await_events_that(topic, &format!("{first} … {last}"), |events| {
             let rest = events.strip_prefix(first).filter(|rest| rest.ends_with(last));
-            rest.is_some_and(|rest| rest.split_whitespace().all(|it| it.starts_with('r')))
+            // A row whose records have a key gets a delete.
+            let is_of_snapshot = |it: &str| it.starts_with('r') || last.contains(it);
+            rest.is_some_and(|rest| rest.split_whitespace().all(is_of_snapshot))
         });
     }
 
@@ -125,7 +127,8 @@ fn update_and_delete_work_on_every_kind_of_table() {
     }
     test.resume("db");
     for table in ["keyless", "deferred", "muted", "child", "late", "part"] {
-        test.await_read_again(&format!("db.public.{table}"), "c2 c3", "r2");
+        let last = if table == "deferred" { "d3 r2" } else { "r2" };
+        test.await_read_again(&format!("db.public.{table}"), "c2 c3", last);
         test.await_keyless(table);
     }
     test.await_events("db.public.indexed", "c2 c3 u2 d3 tnull");
@@ -139,9 +142,9 @@ fn update_and_delete_work_on_every_kind_of_table() {
         "ALTER TABLE keyed DROP CONSTRAINT keyed_pkey; UPDATE ONLY keyed SET id = id + 10; \
          ALTER TABLE keyed ADD PRIMARY KEY (id)",
     );
-    test.await_events("db.public.keyed", "r1 c2 c3 u2 d3 r11 r12");
+    test.await_events("db.public.keyed", "r1 c2 c3 u2 d3 r11 d1 d2 r12");
     test.database.sql("DELETE FROM keyed WHERE id = 11");
-    test.await_events("db.public.keyed", "r1 c2 c3 u2 d3 r11 r12 d11");
+    test.await_events("db.public.keyed", "r1 c2 c3 u2 d3 r11 d1 d2 r12 d11");
 }
 
 #[test]

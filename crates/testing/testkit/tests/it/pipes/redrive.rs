@@ -209,3 +209,21 @@ fn a_source_and_a_trimmed_input_are_redriven_from_the_dead_letters_alone() {
     run(&node, "config set topic:small-errors max.message.bytes=9000", "");
     assert!(await_records(&node, "small-errors", 1)[0].contains(&large));
 }
+
+#[test]
+fn a_redrive_keeps_the_newer_value_of_another_input() {
+    let folder = tempfile::tempdir().expect("a directory");
+    let node = node(folder.path());
+    run(&node, "topic create a b", "");
+    run(&node, "topic create o -c cleanup.policy=compact", "");
+    let record = |n: &str, timestamp: u64| serde_json::json!({ "key": "z", "value": format!(r#"{{"n":{n}}}"#), "timestamp": timestamp });
+    run(&node, "produce a -J", &record(r#""x""#, 1_700_000_000_000).to_string());
+    run(&node, "produce b -J", &record("7", 1_700_000_000_001).to_string());
+    create(&node, "p", &["from=a,b", "to=o", "step.1=compute .m = .n * 2"]);
+    await_records(&node, "p-errors", 1);
+    await_records(&node, "o", 1);
+
+    replace(&node, "p", &["from=a,b", "to=o"]);
+    redrive(&node, "p", &[]).expect("it ends");
+    assert!(await_records(&node, "o", 1)[0].contains(r#""m":14"#));
+}

@@ -60,8 +60,9 @@ pub(super) async fn of_pipes(
             human_seconds(age_s)
         );
         let remedy = format!(
-            "`keld consume {}` shows the reasons in their headers; then delete them with `keld topic trim {}`",
+            "`keld consume {}` shows the reasons in their headers; correct the cause and run `keld topic redrive {}`, then delete them with `keld topic trim {}`",
             shell_arguments(topic.as_str(), &["--last", "10", "-J"]),
+            shell_arguments(topic.as_str(), &["--execute"]),
             shell_arguments(topic.as_str(), &["--to", "latest", "--execute"]),
         );
         let level = if age_s < RECENT_S_MAX { Severity::Warning } else { Severity::Note };
