@@ -15,3 +15,4 @@ pub(crate) mod request_memory;
 pub(crate) mod retention_holds;
 pub(crate) mod routed_client;
 pub(crate) mod topic_metrics;
+pub(crate) mod view_topics;

@@ -21,7 +21,7 @@ use keld_types::{BrokerEpoch, BrokerId, ClusterId, Offset, Principal, Uuid};
 use keld_wire::{ApiKey, VersionRange};
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -67,6 +67,8 @@ pub(crate) struct NodeContext {
     layers: ArcSwap<BrokerLayers>,
     /// The snapshot of the cluster metadata that request handlers see.
     image: ArcSwap<ClusterImage>,
+    /// See [`Self::may_have_views`].
+    may_have_views: AtomicBool,
     /// The metadata log offset of the last metadata image that all of the node's components have
     /// applied.
     published: watch::Sender<Offset>,
@@ -117,6 +119,12 @@ impl NodeContext {
     /// it for long.
     pub(crate) fn image_now(&self) -> Guard<Arc<ClusterImage>> {
         self.image.load()
+    }
+
+    /// Whether the image has topics of SQL views. Without them, a Produce request needs no lookup.
+    #[inline]
+    pub(crate) fn may_have_views(&self) -> bool {
+        self.may_have_views.load(Ordering::Relaxed)
     }
 
     /// The time, in Unix milliseconds, up to which the image is known to have all committed
@@ -362,6 +370,7 @@ impl NodeContextWriter {
             config: ArcSwap::new(config),
             layers: ArcSwap::from_pointee(layers),
             image: ArcSwap::from_pointee(ClusterImage::empty()),
+            may_have_views: AtomicBool::new(false),
             published: watch::Sender::new(Offset::NONE),
             broker_epoch: AtomicI64::new(UNREGISTERED),
             image_as_of_ms: AtomicI64::new(i64::MIN),
@@ -381,6 +390,7 @@ impl NodeContextWriter {
 
     /// Makes `image` the snapshot of the cluster metadata that request handlers see from now on.
     pub(crate) fn set_image(&self, image: &ClusterImage) {
+        self.0.may_have_views.store(super::view_topics::exist(image), Ordering::Relaxed);
         self.0.image.store(Arc::new(image.clone()));
     }
 

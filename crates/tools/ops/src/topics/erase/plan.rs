@@ -342,7 +342,11 @@ async fn write_tombstones(admin: &Admin, tombstones: Vec<ProducerRecord>) -> Out
             .with_hint("they need the WRITE permission on the topic, and no keld.write.fence")
     };
 
-    let producer = Producer::new(admin.client(), ProducerConfig::default())?;
+    // With another client ID, brokers would refuse a tombstone in the topic of a SQL view.
+    let mut config = admin.client().config().clone();
+    config.client_id = format!("{}erasure", keld_definitions::sql::APPLICATION_PREFIX);
+    let client = keld_client::Client::lazy(admin.client().env().clone(), config);
+    let producer = Producer::new(&client, ProducerConfig::default())?;
     let mut deliveries = Vec::with_capacity(tombstones.len());
     for tombstone in tombstones {
         deliveries.push(producer.send(tombstone).await.map_err(failed)?);

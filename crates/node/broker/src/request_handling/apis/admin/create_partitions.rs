@@ -1,6 +1,7 @@
 //! CreatePartitions: submitted to the controller.
 
 use super::{AdminApi, QUOTA_EXCEEDED};
+use crate::common::view_topics;
 use crate::network::reply::Reply;
 use crate::network::request_context::RequestContext;
 use keld_controller::{ApiError, Command, Reply as ControllerReply};
@@ -16,6 +17,20 @@ pub(crate) fn handle(
     mut request: CreatePartitionsRequest,
 ) -> Reply {
     let image = api.node_context.image();
+    let mut refused = Vec::new();
+    request.topics.retain(|topic| {
+        let Some(reason) = view_topics::growth_refusal(&image, topic.name.as_str()) else {
+            return true;
+        };
+        refused.push(CreatePartitionsTopicResult {
+            name: topic.name.clone(),
+            error_code: ErrorCode::POLICY_VIOLATION,
+            error_message: Some(reason.as_str().into()),
+            ..CreatePartitionsTopicResult::default()
+        });
+        false
+    });
+
     let held = api.enforce_mutation_quota(
         context,
         &mut request.topics,
@@ -47,11 +62,12 @@ pub(crate) fn handle(
             ..CreatePartitionsResponse::default()
         }
     });
-    if held.is_unthrottled() {
+    if held.is_unthrottled() && refused.is_empty() {
         return reply;
     }
     reply.amended(Box::new(move |response| {
         let Response::CreatePartitions(answer) = response else { return };
+        answer.results.extend(refused);
         answer.throttle_time_ms = held.throttle_ms;
         answer.results.extend(held.items.into_iter().map(|topic| CreatePartitionsTopicResult {
             name: topic.name,

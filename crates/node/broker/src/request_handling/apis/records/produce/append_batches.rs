@@ -2,12 +2,14 @@
 
 use super::definition_topics;
 use crate::common::error_codes::{produce_error_code, validate_code};
+use crate::common::view_topics;
 use crate::network::reply::Reply;
 use crate::network::request_context::RequestContext;
 use crate::network::request_metrics::WaitKind;
 use crate::request_handling::apis::records::RecordsApi;
 use crate::request_handling::apis::records::leader_hint::{LeaderEndpoints, LeaderHint};
 use futures_util::FutureExt;
+use keld_definitions::sql::APPLICATION_PREFIX;
 use keld_record::{BatchError, RecordBatch, ValidateError, check_produce_records};
 use keld_replication::{Appended, CommitBottleneck, Committed, Partition, PartitionError};
 use keld_types::{
@@ -81,7 +83,26 @@ pub(super) struct Producer<'a> {
     pub(super) api: &'a Arc<RecordsApi>,
     pub(super) context: &'a RequestContext,
     pub(super) acks: Option<RequiredAcks>,
-    pub(super) has_transactional_id: bool,
+    pub(super) transactions: Transactions,
+}
+
+/// The kind of transactional ID that a Produce request has.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Transactions {
+    None,
+    OfSqlView,
+    Other,
+}
+
+impl Transactions {
+    #[inline]
+    pub(super) fn of(transactional_id: Option<&str>) -> Self {
+        match transactional_id {
+            None => Self::None,
+            Some(id) if id.starts_with(APPLICATION_PREFIX) => Self::OfSqlView,
+            Some(_) => Self::Other,
+        }
+    }
 }
 
 impl<'a> Producer<'a> {
@@ -91,8 +112,8 @@ impl<'a> Producer<'a> {
         request: &ProduceRequest,
     ) -> Self {
         let acks = RequiredAcks::from_i16(request.acks);
-        let has_transactional_id = request.transactional_id.is_some();
-        Self { api, context, acks, has_transactional_id }
+        let transactions = Transactions::of(request.transactional_id.as_deref());
+        Self { api, context, acks, transactions }
     }
 
     /// Builds the reply to a Produce request. Called once every partition of the request has a
@@ -237,8 +258,11 @@ impl<'a> Producer<'a> {
         if partition.topic.is_internal() && self.context.client_id() != ADMIN_CLIENT {
             return Err(ProduceError::code(ErrorCode::INVALID_TOPIC_EXCEPTION));
         }
-        if batch.header().is_transactional() && !self.has_transactional_id {
+        if batch.header().is_transactional() && self.transactions == Transactions::None {
             return Err(ProduceError::code(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED));
+        }
+        if self.api.node_context.may_have_views() {
+            self.protect_view(&partition.topic)?;
         }
         let place = (&partition.topic, expected_offset);
         let batch = definition_topics::admit(&self.api.node_context, self.context, place, batch)
@@ -246,6 +270,22 @@ impl<'a> Producer<'a> {
         match held {
             Some(held) => Ok(Prepared { held, batch, acks, expected_offset, stamp }),
             None => Err(ProduceError::code(ErrorCode::NOT_LEADER_OR_FOLLOWER)),
+        }
+    }
+
+    /// Fails if `topic` belongs to a SQL view, unless the producer writes for SQL.
+    #[inline(never)]
+    fn protect_view(&self, topic: &TopicName) -> Result<(), ProduceError> {
+        if self.transactions == Transactions::OfSqlView
+            || self.context.client_id().starts_with(APPLICATION_PREFIX)
+        {
+            return Ok(());
+        }
+        match view_topics::write_refusal(&self.api.node_context.image_now(), topic.as_str()) {
+            None => Ok(()),
+            message => {
+                Err(ProduceError { message, ..ProduceError::code(ErrorCode::POLICY_VIOLATION) })
+            }
         }
     }
 

@@ -5,7 +5,9 @@
 //! needs the disk or a recompression waits for another thread. Later requests on the connection must
 //! not overtake any of them (`ordering_queue.rs`).
 
-use super::append_batches::{Prepared, ProduceError, Producer, ResponseBuilder, outcome};
+use super::append_batches::{
+    Prepared, ProduceError, Producer, ResponseBuilder, Transactions, outcome,
+};
 use super::ordering_queue::DeferredRequest;
 use super::schema_validation;
 use crate::coordinators::transactions::{
@@ -228,13 +230,10 @@ impl WaitingRequest {
     }
 
     fn append(self, verified: Vec<VerificationResult>) -> Reply {
-        let has_transactional_id = self.batches.transactional_id.is_some();
-        let producer = Producer {
-            api: &self.api,
-            context: &self.context,
-            acks: self.acks,
-            has_transactional_id,
-        };
+        let id = self.batches.transactional_id.as_ref().map(TransactionalId::as_str);
+        let transactions = Transactions::of(id);
+        let producer =
+            Producer { api: &self.api, context: &self.context, acks: self.acks, transactions };
         self.batches.append(&producer, verified)
     }
 }

@@ -4,13 +4,14 @@
 //! Write on that topic alone must not grant the server's access. Tables share their names with
 //! topics, so topic ACLs also decide who may use a name, and the broker needs no earlier definition.
 
+use crate::common::view_topics;
 use crate::network::request_context::RequestContext;
 use crate::security::authorizer::Access;
 use keld_definitions::sql::{self, Resources};
 use keld_metadata::ClusterImage;
 use keld_record::Record;
 use keld_security::acl::{AclOperation, ResourceType};
-use keld_types::{ErrorCode, TopicName};
+use keld_types::ErrorCode;
 
 /// Fails unless the writer may store `record`, which is a definition or its tombstone.
 pub(super) fn authorize(
@@ -58,9 +59,5 @@ pub(super) fn authorize(
 
 fn has_internal_topics(image: &ClusterImage, view: &str) -> bool {
     let prefix = format!("{}{view}-", sql::APPLICATION_PREFIX);
-    let following = image.topic_ids.range(TopicName::new(prefix.as_str())..);
-    following
-        .map(|(topic, _)| topic.as_str())
-        .take_while(|topic| topic.starts_with(&prefix))
-        .any(|topic| sql::is_internal_topic_of(topic, view))
+    view_topics::with_prefix(image, &prefix).any(|it| sql::is_internal_topic_of(it.as_str(), view))
 }
