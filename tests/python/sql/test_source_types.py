@@ -215,5 +215,4 @@ class SourceTypes(unittest.TestCase):
 
         send("documents", event({"n": 4, "body": UNCHANGED}, "3.0"), "b")
         flush()
-        self.assertIn("REPLICA IDENTITY FULL", warnings("select * from latest(documents)"))
-        self.assertIn("bodies is incomplete", warnings("wait for bodies; select * from bodies"))
+        self.assertIn("REPLICA IDENTITY FULL", error("select * from latest(documents)"))

@@ -3,7 +3,7 @@
 import json
 import os
 
-from support import create, eventually, flush, send, topics, warnings
+from support import create, error, eventually, flush, run, send, topics, warnings
 from test_dialect import start_postgres
 from view_support import ViewTest, keld
 
@@ -58,27 +58,28 @@ class ViewCaveats(ViewTest):
         eventually(f"{view} to run", is_running)
         self.assertEqual(self.current(view), [(expected,)])
 
-    def test_a_trim_leaves_later_readers_incomplete_until_a_resync(self):
+    def await_snapshot(self, table):
+        keld("pipe", "resync", table)
+        eventually("the snapshot", lambda: run(f"select * from latest(shop.public.{table})").returncode == 0)
+
+    def test_a_trim_refuses_later_readers_until_a_resync(self):
         self.await_row("trimmed", 2)
         self.create("earlier", "trimmed")
+        self.create("manual", "trimmed", "with (refresh = 'manual')")
         keld("topic", "trim", "shop.public.trimmed", "--to", "latest", "--execute")
         self.postgres.execute("insert into trimmed values (3, 'z')")
         self.await_row("trimmed", 3)
-        self.create("later", "trimmed")
-        self.create("manual", "trimmed", "with (refresh = 'manual')")
 
         self.assert_right("earlier", 5002)
-        health = keld("cluster", "health", check=False)
-        for view in ["later", "manual"]:
-            self.await_state(view, "incomplete", "keld pipe resync")
-        self.assertIn("SQL view manual is incomplete", health)
-        self.assertIn("rows may be missing", warnings("select * from later"))
+        query = "select id from latest(shop.public.trimmed)"
+        for statement in query, f"create materialized view later as {query}", "refresh materialized view manual":
+            self.assertIn("keld pipe resync", error(statement))
 
-        keld("pipe", "resync", "shop.public.trimmed")
-        self.create("last", "trimmed")
-        for view in ["later", "manual", "last"]:
+        self.await_snapshot("trimmed")
+        self.create("earlier", "trimmed")
+        self.create("later", "trimmed")
+        for view in ["earlier", "later", "manual"]:
             self.assert_right(view, 5002)
-        self.assertNotIn("later is incomplete", keld("cluster", "health", check=False))
 
     def test_a_key_update_affects_only_the_views_that_read_the_large_value(self):
         self.await_row("moved", 2)
@@ -94,20 +95,16 @@ class ViewCaveats(ViewTest):
         self.await_row("moved", 10)
         send("visits", {"id": 10})
         flush()
-        self.sql(
-            "refresh materialized view sizes_asked",
-            "wait for sizes_now",
-            "wait for shown",
-        )
-
-        self.stop_server()
-        self.start_server()
-        for view in ["sizes_now", "sizes_asked", "shown"]:
-            self.await_state(view, "incomplete", "REPLICA IDENTITY FULL")
+        self.assertIn("REPLICA IDENTITY FULL", error("refresh materialized view sizes_asked"))
+        for view in ["sizes_now", "shown"]:
+            self.assertIn("REPLICA IDENTITY FULL", self.failure(view))
         for view in ["ids_now", "ids_asked"]:
             self.assert_right(view, 12)
 
-        keld("pipe", "resync", "moved")
+        self.await_snapshot("moved")
+        for view in ["sizes_now", "shown"]:
+            self.await_state(view, "running")
+        self.assertEqual(self.current("shown"), [("x" * 5000,)])
         for view in ["sizes_now", "sizes_asked"]:
             self.assert_right(view, 5001)
 
@@ -127,23 +124,30 @@ class ViewCaveats(ViewTest):
         self.postgres.execute(
             "update oversized set body = repeat('z', 17000000) where id = 1; drop table dropped"
         )
-        self.await_state("of_oversized", "incomplete", "reports the table as failed")
+        self.await_state("of_oversized", "waiting", "reports the table as failed")
         self.await_state("of_dropped", "waiting", "dropped")
 
         keld("topic", "rename", "shop.public.renamed", "elsewhere", "--no-strict")
-        self.await_state("of_renamed", "incomplete", "was renamed to elsewhere")
+        self.await_state("of_renamed", "waiting", "was renamed to elsewhere")
         self.postgres.execute("insert into renamed values (3, 'z')")
         self.await_row("renamed", 3)
-        self.create("of_renamed", "renamed")
-        self.await_state("of_renamed", "incomplete", "was recreated")
+        replace = "create or replace materialized view of_renamed as select sum(length(body)) n from latest({})".format
+        self.assertIn("was recreated", error(replace("shop.public.renamed")))
         keld("pipe", "resync", "renamed")
+        eventually("the snapshot", lambda: run(replace("shop.public.renamed")).returncode == 0)
         self.assert_right("second", 5002)
 
-    def test_the_rows_of_a_table_that_has_lost_its_key_are_incomplete(self):
+    def test_a_table_without_a_key_stops_its_view_until_it_has_one_again(self):
         self.await_row("keyless", 2)
         self.create("of_keyless", "keyless")
         self.postgres.execute("alter table keyless drop constraint keyless_pkey")
-        self.await_state("of_keyless", "incomplete", "only inserts are captured")
+        self.postgres.execute("insert into keyless values (3, 'z')")
+        self.assertIn("has no key", self.failure("of_keyless"))
+
+        self.postgres.execute("alter table keyless add primary key (id)")
+        keld("pipe", "resync", "keyless")
+        self.await_state("of_keyless", "running")
+        self.assert_right("of_keyless", 5002)
 
     def test_a_refresh_beside_a_paused_pipe_stays_incomplete(self):
         self.await_row("delayed", 2)
@@ -157,25 +161,24 @@ class ViewCaveats(ViewTest):
         self.await_state("of_delayed", "incomplete", "is paused")
         self.assert_right("of_delayed", 5002)
 
-    def test_a_renamed_column_makes_the_readers_of_its_events_incomplete(self):
+    def test_a_renamed_column_stops_the_readers_of_its_events(self):
         self.await_row("migrated", 2)
         events = "from shop.public.migrated"
         self.sql(
             f"create stream bodies as select after.body as body {events}",
             f"create stream event_ids as select after.id as id {events}",
             f"create materialized view filled as select count(after.body) n {events}",
+            "wait for bodies",
         )
         self.postgres.execute("alter table migrated rename body to note; insert into migrated values (3, 'z')")
         for view in ["bodies", "filled"]:
-            self.await_state(view, "incomplete", "column body of shop.public.migrated was renamed or dropped")
+            self.assertIn("column body of shop.public.migrated was renamed or dropped", self.failure(view))
         self.sql("wait for event_ids")
         self.await_state("event_ids", "running")
 
-        self.sql(
-            f"create or replace stream bodies as select coalesce(after.note, after.body) as body {events}",
-            "alter stream bodies rebuild",
-        )
-        self.await_state("bodies", "running", "column body")
+        self.assertEqual(self.sql("select count(*) from bodies where body is null"), [(0,)])
+        self.sql(f"create or replace stream bodies as select coalesce(after.note, after.body) as body {events}")
+        self.assertIn(("z",), self.current("bodies"))
 
     def test_a_wider_integer_changes_a_quotient(self):
         self.await_row("widened", 2)

@@ -132,9 +132,11 @@ class ViewHistories(ViewTest):
 
     def trim_and_rebuild(self):
         keld("topic", "trim", "shop.public.payments", "--to", "latest", "--execute")
-        self.sql("alter materialized view by_day rebuild")
-        self.await_state("by_day", "incomplete", "rows may be missing")
+        with self.assertRaisesRegex(psycopg.DatabaseError, "rows may be missing"):
+            self.sql("alter materialized view by_day rebuild")
         keld("pipe", "resync", "payments")
+        self.await_tables()
+        self.sql("alter materialized view by_day rebuild")
 
     def pause(self):
         self.stop_server()

@@ -142,12 +142,12 @@ class ViewLifecycle(unittest.TestCase):
 
     def test_readers_learn_that_a_view_is_incomplete_also_after_a_restart(self):
         create("paid", [{"total": 10}])
-        output("create materialized view revenue as select sum(total) total from paid")
+        output("create materialized view revenue with (bad_records = 'skip') as select sum(total) total from paid")
         output("create materialized view doubled as select total * 2 total from revenue; wait for doubled")
         eventually("a view without problems", lambda: "warning" not in warnings("select * from doubled"))
         eventually("the lag", lambda: "SQL view revenue has a lag of 0 offsets" in why("revenue"))
 
-        send("paid", {"total": 19.5})
+        send("paid", b"not JSON")
         flush()
         self.assertIn("view revenue is incomplete", warnings("wait for doubled; select * from doubled"))
         eventually("the count", lambda: status("revenue")["bad_records"] == 1)
@@ -320,5 +320,5 @@ class ViewLifecycle(unittest.TestCase):
         trim = [KELD, "topic", "trim", "priced", "-p", "0", "--to", "1", "--execute", "-b", BOOTSTRAP]
         subprocess.run(trim, check=True, capture_output=True)
         replace = "create or replace materialized view takings as select sum(total) total, count(*) n from priced"
-        self.assertIn("priced no longer has its oldest records", warnings(replace))
+        self.assertIn("priced no longer has its oldest records", error(replace))
         output("drop materialized view takings")

@@ -198,14 +198,12 @@ class AfterRestore(ViewTest):
         super().setUpClass()
 
     def test_views_continue(self):
+        for kind, view in ("materialized view", "of_untiered"), ("stream", "copied"):
+            self.assertIn("restored from a backup", self.failure(view))
+            self.sql(f"alter {kind} {view} set (lost_records = 'accept')")
         for topic in ["tiered", "untiered"]:
             send(topic, {"n": 4})
             flush()
             self.assertEqual(self.current(f"of_{topic}"), [(7,)])
+            self.await_state(f"of_{topic}", "running")
         self.assertEqual(self.current("copied"), [(4,)])
-        eventually(
-            "the rebuilt view", lambda: self.status("of_tiered")["state"] == "running"
-        )
-        eventually(
-            "the warning", lambda: self.status("of_untiered")["state"] == "incomplete"
-        )

@@ -41,7 +41,8 @@ class Streams(unittest.TestCase):
             send("orders", {"total": total, "count": count}, key, timestamp=NEW_YEAR_MS)
         send("orders", b"not JSON")
         flush()
-        output("create stream big as select total / count as each from orders where total > 1000; wait for big")
+        query = "select total / count as each from orders where total > 1000"
+        output(f"create stream big with (bad_records = 'skip') as {query}; wait for big")
         found = [(record.key(), json.loads(record.value()), record.timestamp()[1]) for record in consume("big", 2)]
         self.assertEqual(found, [(b"a", {"each": 1000}, NEW_YEAR_MS), (b"d", {"each": 1000}, NEW_YEAR_MS)])
         eventually("the count of bad records", lambda: status("big")["bad_records"] == 2)
@@ -50,7 +51,8 @@ class Streams(unittest.TestCase):
 
     def test_a_stream_unnests_in_its_from_clause(self):
         create("carts", [{"id": 1, "items": [{"n": 2}, {"n": 3}]}, {"id": 2, "items": [{"n": 2**62}]}])
-        output("create stream cart_items as select id, i.n * 2 as n from carts, unnest(items) i; wait for cart_items")
+        query = "select id, i.n * 2 as n from carts, unnest(items) i"
+        output(f"create stream cart_items as {query}; wait for cart_items", "--skip-bad-records")
         self.assertEqual(rows("select * from cart_items"), [(1, 4), (1, 6)])
         eventually("the overflow to be counted", lambda: status("cart_items")["bad_records"] == 1)
 

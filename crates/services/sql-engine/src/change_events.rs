@@ -3,12 +3,15 @@
 //! A `TRUNCATE` is in one partition, where it deletes the rows at lower offsets. In the others it
 //! deletes the rows with a lower timestamp, and at the same timestamp those with a lower LSN.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use datafusion::arrow::array::AsArray as _;
 use keld_record::Record;
 use keld_schemas::change_event::{ChangeEvent, ChangeKind, source_lsn};
 pub use keld_schemas::snapshot_mark::SnapshotMark;
+pub use keld_schemas::unchanged_toast::may_have_unchanged_binary;
+use serde::de::IgnoredAny;
 
 use crate::decode::envelope::JsonText;
 use crate::decode::{RecordDecoder, SchemaCache, envelope};
@@ -16,10 +19,32 @@ use crate::table::{Metadata, RowSource, TableSpec};
 
 /// Whether `record` deletes all rows of `table`. Its schemas must be loaded.
 pub fn is_truncation(table: &TableSpec, schemas: &Arc<SchemaCache>, record: &Record) -> bool {
-    if !table.is_debezium || record.key.is_some() {
-        return false;
-    }
+    table.is_debezium
+        && record.key.is_none()
+        && read_event(table, schemas, record, |event| Some(event.kind == ChangeKind::Truncate))
+            .unwrap_or(false)
+}
 
+/// The fields of the row that the change event `record` writes, and whether each is null. Its schemas
+/// must be loaded.
+pub fn row_fields(
+    table: &TableSpec,
+    schemas: &Arc<SchemaCache>,
+    record: &Record,
+) -> Option<BTreeMap<String, bool>> {
+    read_event(table, schemas, record, |event| {
+        let row = event.row.filter(|_| event.kind != ChangeKind::Delete)?;
+        let fields: BTreeMap<String, Option<IgnoredAny>> = serde_json::from_slice(row.0).ok()?;
+        Some(fields.into_iter().map(|(name, value)| (name, value.is_none())).collect())
+    })
+}
+
+fn read_event<T>(
+    table: &TableSpec,
+    schemas: &Arc<SchemaCache>,
+    record: &Record,
+    read: impl FnOnce(ChangeEvent<Option<JsonText<'_>>>) -> Option<T>,
+) -> Option<T> {
     // `_value` has the event as JSON in any format.
     let events = Arc::new(TableSpec {
         columns: Vec::new(),
@@ -27,15 +52,12 @@ pub fn is_truncation(table: &TableSpec, schemas: &Arc<SchemaCache>, record: &Rec
         is_debezium: false,
         ..table.clone()
     });
-    let read = || {
-        let column = Metadata::ALL.iter().position(|it| *it == Metadata::Value)?;
-        let mut decoder = RecordDecoder::new(&events, &[column], schemas).ok()?;
-        decoder.push(0, record).ok()?;
-        let batch = decoder.finish().ok()?;
-        let json = batch.column(0).as_string::<i32>().iter().next()??.as_bytes();
-        Some(event(table, json)?.kind == ChangeKind::Truncate)
-    };
-    read().unwrap_or(false)
+    let column = Metadata::ALL.iter().position(|it| *it == Metadata::Value)?;
+    let mut decoder = RecordDecoder::new(&events, &[column], schemas).ok()?;
+    decoder.push(0, record).ok()?;
+    let batch = decoder.finish().ok()?;
+    let json = batch.column(0).as_string::<i32>().iter().next()??.as_bytes();
+    read(event(table, json)?)
 }
 
 /// The place of `record` among the snapshots of its table.
@@ -48,12 +70,12 @@ pub fn is_replaced(record: &Record, snapshot: i64) -> bool {
     snapshot > 0 && snapshot_mark(record).is_replaced_by(snapshot, record.timestamp)
 }
 
-/// The warning for rows of `topic` whose unchanged values no earlier event of their key has.
-pub fn unchanged_warning(topic: &str) -> String {
+/// The error for a row of `topic` whose unchanged value no earlier event of its key has.
+pub fn lost_value(topic: &str) -> String {
     format!(
-        "rows of topic {topic} have __debezium_unavailable_value in place of a large value that an \
-         UPDATE left unchanged. Set REPLICA IDENTITY FULL on the source table, and run `keld pipe \
-         resync {topic}`"
+        "a row of topic {topic} lacks a large value that an UPDATE left unchanged: set REPLICA \
+         IDENTITY FULL on the source table, and run `keld pipe resync {topic}` or the connector's \
+         own snapshot"
     )
 }
 

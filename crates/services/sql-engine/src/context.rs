@@ -97,9 +97,13 @@ impl Progress {
         self.notice(text);
     }
 
-    /// The warnings that were added with [`defect`](Self::defect).
+    /// The warnings that were added with [`defect`](Self::defect), and the topics of skipped records.
     pub fn defects(&self) -> Vec<String> {
-        self.defects.lock().iter().cloned().collect()
+        let mut defects: Vec<String> = self.defects.lock().iter().cloned().collect();
+        let skipped = self.skipped.lock();
+        defects
+            .extend(skipped.keys().map(|it| format!("it has skipped bad records of topic {it}")));
+        defects
     }
 
     /// Removes and returns the warnings so far, for a result that never completes.

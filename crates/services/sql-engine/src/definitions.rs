@@ -133,7 +133,8 @@ pub struct View {
     /// The command for which the view is stopped.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub paused_by: Option<String>,
-    /// Whether the view has continued from a backup, which may lack its last changes.
+    /// Whether the view's state is from a backup, which may lack its last changes. It does not run
+    /// until a user accepts that.
     #[serde(default)]
     pub is_restored: bool,
     /// The defects of a scheduled view's first rows. Its status has those of later refreshes.
@@ -146,6 +147,20 @@ pub struct View {
     /// Why the view has lost an owner. It does not run until a user takes it over.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lost_owner: Option<String>,
+    /// The fields that the rows in each input of change events had when the query was written.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub row_fields: BTreeMap<String, RowFields>,
+}
+
+/// The fields of a source table's rows at one time.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct RowFields {
+    /// Their names.
+    pub names: BTreeSet<String>,
+    /// That time, in Unix milliseconds.
+    pub time_ms: i64,
+    /// Whether a pipe has stored them. Otherwise they are those of one change event.
+    pub is_captured: bool,
 }
 
 /// The names and values of the headers in which a broker records a definition's writer.
@@ -169,6 +184,16 @@ impl View {
     /// This query, and then its pending replacement.
     pub fn queries(&self) -> impl Iterator<Item = &Self> {
         std::iter::once(self).chain(self.replacement.as_ref().map(|it| &it.view))
+    }
+
+    /// Whether the view has the option `bad_records = 'skip'`.
+    pub fn skips_bad_records(&self) -> bool {
+        self.options.get("bad_records").is_some_and(|it| it.eq_ignore_ascii_case("skip"))
+    }
+
+    /// Whether the view has the option `lost_records = 'accept'`.
+    pub fn accepts_lost_records(&self) -> bool {
+        self.options.get("lost_records").is_some_and(|it| it.eq_ignore_ascii_case("accept"))
     }
 
     /// Whether a user's `CREATE OR REPLACE` has not finished.

@@ -30,7 +30,7 @@ mod scopes;
 mod select;
 mod sort_keys;
 mod spelling;
-mod temporal;
+pub(crate) mod temporal;
 mod using;
 
 /// The relations that a query names.

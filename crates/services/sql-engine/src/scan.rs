@@ -21,10 +21,10 @@ use datafusion::prelude::SessionConfig;
 use keld_record::Record;
 use tokio::sync::mpsc::Sender;
 
-use crate::change_events::unchanged_warning;
-use crate::decode::RecordDecoder;
+use crate::change_events::lost_value;
+use crate::decode::{RecordDecoder, has_literal_placeholder};
 use crate::table::{RowSource, TableSpec};
-use crate::{ErrorKind, OffsetRange, Progress, Result, StatementContext};
+use crate::{ErrorKind, OffsetRange, Progress, Result, StatementContext, lost_rows};
 use key_index::{Key, KeyColumns, KeyIndexes, KeyReader};
 
 pub(crate) mod key_index;
@@ -264,6 +264,12 @@ impl BatchWriter<'_> {
                 self.scan.context.bad_record(&range.partition, record.offset.get(), &reason)?
             }
         }
+        if std::mem::take(&mut self.decoder.has_unchanged)
+            && !self.scan.context.settings().accepts_lost_records
+            && !record.value.as_deref().is_some_and(has_literal_placeholder)
+        {
+            return Err(lost_rows::refusal(lost_value(&self.scan.table.topic)));
+        }
         self.bytes += range_reader::size(record);
         Ok(self.decoder.rows() >= BATCH_ROWS || self.bytes >= BATCH_BYTES)
     }
@@ -276,9 +282,6 @@ impl BatchWriter<'_> {
                  it with CREATE TABLE, or read it from _value",
                 table.topic
             ));
-        }
-        if self.decoder.has_unchanged {
-            context.progress().defect(unchanged_warning(&table.topic));
         }
         let mut batch = self.decoder.finish()?;
         if context.settings().disable_pushdown {

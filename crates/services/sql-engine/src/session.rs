@@ -375,6 +375,9 @@ impl Planned {
 
     /// Starts the query.
     pub async fn run(self, context: &Arc<StatementContext>) -> Result<Rows> {
+        if !context.settings().accepts_lost_records {
+            Box::pin(crate::lost_rows::check_versions(context, &self)).await?;
+        }
         let physical = self.state.create_physical_plan(&self.plan).await?;
         Ok(Rows {
             batches: execute_stream(physical, self.state.task_ctx())?,

@@ -37,6 +37,9 @@ pub struct Settings {
     /// `bad_records = 'skip'`: records that cannot be decoded are counted instead of failing the
     /// query.
     pub skip_bad_records: bool,
+    /// `lost_records = 'accept'`: `latest()` and `as_of()` use the records that a topic has, even if
+    /// they are known to give other rows than all its records would.
+    pub accepts_lost_records: bool,
     /// `pushdown = off`: scans read and decode everything.
     pub disable_pushdown: bool,
     /// `source_types = off`: the fields of change events and of Connect's envelope have the types of
@@ -121,6 +124,9 @@ impl Settings {
             ("bad_records", None | Some("fail")) => self.skip_bad_records = false,
             ("bad_records", Some("skip")) => self.skip_bad_records = true,
             ("bad_records", _) => return Err(expected("'fail' or 'skip'")),
+            ("lost_records", None | Some("fail")) => self.accepts_lost_records = false,
+            ("lost_records", Some("accept")) => self.accepts_lost_records = true,
+            ("lost_records", _) => return Err(expected("'fail' or 'accept'")),
             ("edition", _) => {
                 let edition = value.map(str::parse::<Edition>).transpose();
                 edition.map_err(|it| ErrorKind::Invalid.error(it.to_string()))?;
@@ -172,6 +178,7 @@ impl Settings {
         let switch = |is_on: bool| if is_on { "on" } else { "off" }.to_owned();
         Ok(match name {
             "bad_records" => if self.skip_bad_records { "skip" } else { "fail" }.to_owned(),
+            "lost_records" => if self.accepts_lost_records { "accept" } else { "fail" }.to_owned(),
             "edition" => "5".to_owned(),
             "default_transaction_read_only" => switch(self.is_read_only),
             "transaction_read_only" => switch(self.forbids_writes()),
@@ -195,8 +202,8 @@ impl Settings {
 
 fn unknown(name: &str) -> crate::SqlError {
     ErrorKind::Invalid.error(format!("unknown setting {name}")).with_hint(
-        "the settings are bad_records, postgres_types, pushdown, source_types, statement_timeout \
-         and timezone",
+        "the settings are bad_records, lost_records, postgres_types, pushdown, source_types, \
+         statement_timeout and timezone",
     )
 }
 

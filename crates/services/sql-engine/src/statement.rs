@@ -110,6 +110,15 @@ pub enum Statement {
         /// Its name.
         name: Name,
     },
+    /// `ALTER … SET (option = value, …)`.
+    SetOptions {
+        /// The kind of view, in the form of `Definition::kind`.
+        kind: &'static str,
+        /// Its name.
+        name: Name,
+        /// The new values of some [`TOLERANCE_OPTIONS`].
+        options: BTreeMap<String, String>,
+    },
     /// `WAIT FOR` a view.
     WaitFor(Name),
     /// `SUBSCRIBE` to a topic, a stream or a materialized view.
@@ -168,6 +177,9 @@ pub struct CreateTable {
     pub(crate) or_replace: bool,
     pub(crate) if_not_exists: bool,
 }
+
+/// The options with which a view continues where it would fail. They are session settings too.
+pub const TOLERANCE_OPTIONS: [&str; 2] = ["bad_records", "lost_records"];
 
 /// The definition of a stream or a materialized view.
 #[derive(Clone, Debug)]

@@ -8,6 +8,7 @@ use keld_schemas::TypeTree;
 use serde::{Deserialize, Serialize};
 
 use crate::SourceKinds;
+use crate::decode::envelope;
 use crate::types::{Column, ColumnType, FieldEncoding};
 
 /// Why a record without a key is a bad record for `latest()`.
@@ -170,6 +171,11 @@ impl TableSpec {
     /// Whether `*` leaves out metadata columns. It keeps them if the table has nothing else.
     pub(crate) fn hides_metadata(&self) -> bool {
         self.rows != RowSource::View && !self.columns.is_empty()
+    }
+
+    /// Whether the rows are change events themselves, and not the rows in them.
+    pub fn has_change_events(&self) -> bool {
+        self.rows == RowSource::Records && envelope::debezium_columns(&self.columns).is_some()
     }
 
     /// Whether a repeated snapshot of the source removes the rows that it lacks.

@@ -19,7 +19,8 @@ pub(crate) enum CaveatKind {
 pub(crate) struct Caveat {
     pub(crate) kind: CaveatKind,
     pub(crate) reason: String,
-    /// An input's name and a snapshot ID. The caveat ends once the view has read a later snapshot.
+    /// An input's name and a snapshot ID, in the stored status of a view that has continued without
+    /// rows or values of that input. The caveat has ended if the view has read a later snapshot.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) until_after: Option<(String, i64)>,
 }

@@ -15,7 +15,6 @@ use datafusion::logical_expr::{
 };
 use datafusion::physical_expr::PhysicalExpr;
 use keld_sql_engine::definitions::View;
-use keld_sql_engine::statement::Query;
 use keld_sql_engine::table::RowSource;
 use keld_sql_engine::types::Column;
 use keld_sql_engine::{ErrorKind, Planned, Result, Semantics, StatementContext, TopicTable};
@@ -27,6 +26,7 @@ use crate::operators::lookup::Lookups;
 use crate::operators::source::{BlockingClient, TopicSource};
 use crate::operators::stateless::{Projection, Step};
 use event_fields::FieldReads;
+pub(crate) use event_fields::fields_read;
 use flow::{Flow, TopicStream, Upstream};
 use prepare::unsupported;
 pub(crate) use sink::{OutputRecord, Sink};
@@ -44,6 +44,7 @@ mod joins;
 mod latest_rows;
 mod local_days;
 mod prepare;
+mod removals;
 mod renames;
 mod row_numbers;
 mod session_aggregates;
@@ -202,6 +203,7 @@ pub(crate) fn compile(
             context: Arc::clone(context),
             runtime: tokio::runtime::Handle::current(),
             guard: Arc::default(),
+            view: Arc::new(view.clone()),
             semantics: planned.semantics,
         },
         application: view.application.clone(),
@@ -256,20 +258,18 @@ pub(crate) fn compile(
     let mut columns = sink.columns();
     keld_sql_engine::keep_zones(&mut columns, planned);
     // A sink would take these rows for a snapshot of the whole view, and delete the others.
-    let drops_marks = view.is_materialized || !matches!(flow.upstream, Upstream::Topic(..));
-    let records = match view.copies_values {
-        true => flow.copy_records()?,
-        false if matches!(flow.upstream, Upstream::Topic(..)) && only_filters(view, &columns) => {
-            flow.filter_records(sink)?
-        }
-        false => {
-            flow.finish(view.is_materialized, move |changes, times| sink.records(changes, times))
-        }
+    let records = match view.is_materialized || !matches!(flow.upstream, Upstream::Topic(..)) {
+        true => flow
+            .finish(view.is_materialized, move |changes, times| sink.records(changes, times))
+            .without_headers("__keld.snapshot"),
+        false => compiler.stream_records(&plan, flow, sink)?,
     };
-    let records = if drops_marks { records.without_headers("__keld.snapshot") } else { records };
     records.to(topic);
 
     let guard = Arc::clone(&compiler.client.guard);
+    if !view.skips_bad_records() {
+        guard.stop_at_bad_records(&topology);
+    }
     let alignment_ms = match compiler.alignments_ms[..] {
         [only] if compiler.stages.len() == 1 => only,
         _ => 1,
@@ -296,14 +296,6 @@ pub(crate) fn compile(
         guard,
         notices,
     })
-}
-
-/// Whether `view` is a stream that keeps some records of a topic, with all of their `columns`.
-fn only_filters(view: &View, columns: &[Column]) -> bool {
-    let names = || columns.iter().map(|column| &column.name);
-    !view.is_materialized
-        && view.tables.values().all(|table| table.columns.iter().map(|it| &it.name).eq(names()))
-        && Query::parse_view(&view.query, version(view).1).is_ok_and(|query| query.only_filters())
 }
 
 impl<'t> Compiler<'t, '_> {
@@ -401,7 +393,7 @@ impl<'t> Compiler<'t, '_> {
             projection: scan.projection.clone().unwrap_or_else(all),
             schema: schema_of(&scan.projected_schema),
             client: self.client.clone(),
-            event_fields: self.field_reads.of_events(table.spec()),
+            event_fields: self.field_reads.of_scan(table.spec(), scan),
             passed: Arc::default(),
         })
     }

@@ -9,9 +9,11 @@ mod changes;
 mod claim;
 mod compile;
 mod lineage;
+mod lookup_copy;
 mod operators;
 mod output_formats;
 mod owner_acls;
+mod row_fields;
 mod runner;
 mod source_pipes;
 mod statements;
@@ -19,6 +21,6 @@ mod status;
 
 pub use runner::{Runner, RunnerSettings};
 pub use statements::{
-    DropOptions, create, drop, rebuild, refresh, show_create, show_views, take_ownership, wait_for,
-    warn_about_views, watch_view,
+    DropOptions, create, drop, rebuild, refresh, set_options, show_create, show_views,
+    take_ownership, wait_for, warn_about_views, watch_view,
 };

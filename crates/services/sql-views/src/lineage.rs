@@ -83,8 +83,12 @@ pub(crate) fn lost_topic(name: &str, view: &View, topic: &str) -> SqlError {
 }
 
 pub(crate) fn rebuild_statement(name: &str, view: &View) -> String {
+    alter_statement(name, view, "REBUILD")
+}
+
+pub(crate) fn alter_statement(name: &str, view: &View, action: &str) -> String {
     let kind = if view.is_materialized { "MATERIALIZED VIEW" } else { "STREAM" };
-    format!("ALTER {kind} \"{name}\" REBUILD")
+    format!("ALTER {kind} \"{name}\" {action}")
 }
 
 /// The value of a topic's config, if the user may describe it.

@@ -36,16 +36,9 @@ pub(crate) struct SourceWatcher {
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct SourceTables {
-    /// The topic of each captured table, with its caveats unless it is current.
-    topics: BTreeMap<String, TableCaveats>,
+    /// The topic of each captured table, with its caveat unless it is current.
+    topics: BTreeMap<String, Option<Caveat>>,
     is_denied: bool,
-}
-
-/// A topic that lacks some of its table's changes still has right events, but wrong rows.
-#[derive(Clone, PartialEq, Eq, Debug)]
-struct TableCaveats {
-    of_events: Option<Caveat>,
-    of_rows: Option<Caveat>,
 }
 
 /// Reads [`PIPES_TOPIC`] from its start.
@@ -205,12 +198,12 @@ impl SourceTables {
                  lacks Read on {PIPES_TOPIC} or {PIPE_POSITIONS_TOPIC}"
             )));
         }
-        if let Some(TableCaveats { of_events, of_rows }) = self.topics.get(topic) {
-            return if table.rows == RowSource::Latest { of_rows } else { of_events }.clone();
+        if let Some(caveat) = self.topics.get(topic) {
+            return caveat.clone();
         }
 
         let former = table.renamed_from.as_ref().filter(|it| self.topics.contains_key(*it))?;
-        Some(Caveat::incomplete(format!(
+        Some(CaveatKind::Waiting.because(format!(
             "its input was renamed to {topic}, but the source writes its changes to topic {former}: \
              read that one with CREATE OR REPLACE"
         )))
@@ -247,24 +240,18 @@ impl StoredPipes {
         let mut topics = BTreeMap::new();
         for (topic, pipes) in &self.writers {
             // One pipe may have taken the topic over from another, so the best existing one counts.
-            let best = |if_partial: CaveatKind| {
-                let ranked = pipes.iter().map(|pipe| {
-                    let is_deleted = !matches!(self.definitions.get(pipe), Some(Some(_)));
-                    (is_deleted, self.caveat(pipe, topic, if_partial))
-                });
-                ranked.min().and_then(|(_, caveat)| caveat)
-            };
-            let of_events = best(CaveatKind::Note);
-            let of_rows = best(CaveatKind::Incomplete);
-            topics.insert(topic.clone(), TableCaveats { of_events, of_rows });
+            let ranked = pipes.iter().map(|pipe| {
+                let is_deleted = !matches!(self.definitions.get(pipe), Some(Some(_)));
+                (is_deleted, self.caveat(pipe, topic))
+            });
+            topics.insert(topic.clone(), ranked.min().and_then(|(_, caveat)| caveat));
         }
         SourceTables { topics, is_denied: false }
     }
 
     /// Errors are not quoted, because they can have values that the readers of statuses may not see.
-    /// `if_partial` applies if the pipe captures only some of the table's rows or changes.
-    fn caveat(&self, pipe: &str, topic: &str, if_partial: CaveatKind) -> Option<Caveat> {
-        use CaveatKind::{Incomplete, Note, Waiting};
+    fn caveat(&self, pipe: &str, topic: &str) -> Option<Caveat> {
+        use CaveatKind::{Note, Waiting};
         let statuses = || self.statuses.get(pipe).into_iter().flat_map(BTreeMap::values);
         let has_state = |state: &str| statuses().any(|it| it.state == state);
         let caveat = |kind: CaveatKind, text: &str| {
@@ -284,9 +271,9 @@ impl StoredPipes {
             let TableStatus { state, reason } = status.tables.get(topic)?;
             match state.as_str() {
                 "current" if reason.is_empty() => None,
-                "current" => caveat(if_partial, &format!("reports for the table: {reason}")),
+                "current" => caveat(Note, &format!("reports for the table: {reason}")),
                 "copying" => caveat(Waiting, "is taking a snapshot of the table"),
-                "failed" => caveat(Incomplete, &format!("reports the table as failed: {advice}")),
+                "failed" => caveat(Waiting, &format!("reports the table as failed: {advice}")),
                 _ => caveat(Waiting, &format!("reports for the table: {reason}")),
             }
         });

@@ -22,9 +22,6 @@ const EXPIRY_MS: i64 = 30_000;
 /// Takes the place of the runner in the key of the status that has `current_ms`.
 const WHOLE_VIEW: &str = "view";
 
-const RESTORED: &str = "it has continued from a backup, so it may lack or repeat the changes around \
-    that time. CREATE OR REPLACE or REBUILD clears this warning";
-
 /// One runner's part of a view. It stays after the runner has stopped, so that its counts do.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -52,7 +49,7 @@ pub(crate) struct Status {
     /// They expire with the status, unless it has no `written_ms`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) caveats: Vec<Caveat>,
-    /// The ID of the newest complete snapshot that the runner has read, by the input's name.
+    /// The snapshot IDs that end a [`Caveat::until_after`], by the input's name.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) snapshots: BTreeMap<String, i64>,
 }
@@ -166,7 +163,6 @@ impl Statuses {
         if self.current_ms(&view.application) == 0 {
             caveats.extend(view.first_defects.iter().cloned().map(Caveat::incomplete));
         }
-        caveats.extend(view.is_restored.then(|| Caveat::incomplete(RESTORED.to_owned())));
         caveats.sort();
         caveats
     }

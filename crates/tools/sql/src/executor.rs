@@ -52,9 +52,9 @@ pub(crate) fn change_of(statement: &Statement) -> Option<(String, &Name)> {
         Statement::CreatePlainView(create) => ("create", "view", &create.name),
         Statement::Drop { kind, name, .. } => ("drop", *kind, name),
         Statement::Refresh(name) => ("refresh", "materialized view", name),
-        Statement::Rebuild { kind, name } | Statement::TakeOwnership { kind, name } => {
-            ("alter", *kind, name)
-        }
+        Statement::Rebuild { kind, name }
+        | Statement::TakeOwnership { kind, name }
+        | Statement::SetOptions { kind, name, .. } => ("alter", *kind, name),
         Statement::Rename { name, .. } => ("alter", "table", name),
         _ => return None,
     };
@@ -218,6 +218,10 @@ impl Executor {
             }
             Statement::TakeOwnership { kind, name } => {
                 keld_sql_views::take_ownership(context, kind, name).await?;
+                changed()
+            }
+            Statement::SetOptions { kind, name, options } => {
+                keld_sql_views::set_options(context, kind, name, options).await?;
                 changed()
             }
             Statement::Subscribe(name) => {

@@ -11,7 +11,7 @@ use crate::windows::VALID_AT;
 use crate::{ErrorKind, Result, SqlError};
 
 /// The hidden column with the time of the key's next record.
-pub(super) const VALID_TO: &str = "_valid_to";
+pub(crate) const VALID_TO: &str = "_valid_to";
 
 /// The records of `table` with their [`VALID_TO`]. A tombstone only ends the version before it.
 pub(super) fn versions_query(table: &Ident) -> String {

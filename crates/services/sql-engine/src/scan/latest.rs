@@ -13,6 +13,7 @@ use super::key_index::Key;
 use super::range_reader::size;
 use super::removals::Removals;
 use super::{Scan, TrackedReader};
+use crate::change_events::is_replaced;
 use crate::decode::RecordDecoder;
 use crate::table::{NO_KEY, TableSpec};
 use crate::{OffsetRange, Result, StatementContext, lost_rows};
@@ -52,7 +53,10 @@ pub(super) async fn newest_records(
                         continue;
                     }
                     let Some(key) = decoder.key(&record) else {
-                        scan.context.bad_record(&range.partition, record.offset.get(), NO_KEY)?;
+                        if !is_replaced(&record, scan.table.snapshot) {
+                            let offset = record.offset.get();
+                            scan.context.bad_record(&range.partition, offset, NO_KEY)?;
+                        }
                         continue;
                     };
                     if matches!(&scan.key, Some(Key::Record(wanted)) if *wanted != *key) {
@@ -125,8 +129,8 @@ pub(crate) async fn check_rows(
         ));
     }
 
-    if table.is_debezium && is_trimmed {
-        lost_rows::report(context, &table.topic).await?;
+    if is_trimmed && !context.settings().accepts_lost_records {
+        lost_rows::check_table(context, table).await?;
     }
     Ok(())
 }

@@ -9,8 +9,8 @@ use datafusion::sql::sqlparser::tokenizer::Token;
 
 use super::script::Source;
 use super::{
-    CreatePlainView, CreateTable, CreateView, Name, Query, Statement, eat_word, parse_name,
-    unsupported,
+    CreatePlainView, CreateTable, CreateView, Name, Query, Statement, TOLERANCE_OPTIONS, eat_word,
+    parse_name, unsupported,
 };
 use crate::types::{Column, FIELDS_MAX};
 use crate::{ErrorKind, Result};
@@ -49,7 +49,7 @@ pub(super) fn parse_create(parser: &mut Parser<'_>, source: &Source<'_>) -> Resu
             .iter()
             .map(|(name, it)| Ok((Name::of(name), Column::declared(&name.value, it)?)));
         let columns = columns.collect::<Result<_>>()?;
-        let topic = parse_options(parser, &["topic"])?.remove("topic");
+        let topic = parse_options(parser, Keyword::WITH, &["topic"])?.remove("topic");
         return Ok(Statement::CreateTable(CreateTable {
             name,
             topic,
@@ -89,7 +89,8 @@ pub(super) fn parse_create(parser: &mut Parser<'_>, source: &Source<'_>) -> Resu
             TOPIC_CONFIGS,
         ],
     };
-    let mut options = parse_options(parser, known)?;
+    let mut options =
+        parse_options(parser, Keyword::WITH, &[&TOLERANCE_OPTIONS[..], known].concat())?;
     if kind == "table" {
         options.insert("refresh".to_owned(), "manual".to_owned());
     }
@@ -160,6 +161,10 @@ pub(super) fn parse_alter(parser: &mut Parser<'_>, source: &Source<'_>) -> Resul
         }
         return Ok(Statement::TakeOwnership { kind, name });
     }
+    if matches!(kind, "stream" | "materialized view") && parser.peek_keyword(Keyword::SET) {
+        let options = parse_options(parser, Keyword::SET, &TOLERANCE_OPTIONS)?;
+        return Ok(Statement::SetOptions { kind, name, options });
+    }
     if !parser.parse_keywords(&[Keyword::RENAME, Keyword::TO]) {
         return Err(unsupported(source));
     }
@@ -184,10 +189,14 @@ pub(super) fn parse_show_create(parser: &mut Parser<'_>) -> Result<Statement> {
     Ok(Statement::ShowCreate(parse_name(parser)?))
 }
 
-/// Parses `WITH (name = value, …)`, if it follows.
-fn parse_options(parser: &mut Parser<'_>, known: &[&str]) -> Result<BTreeMap<String, String>> {
+/// Parses `keyword (name = value, …)`, if it follows.
+fn parse_options(
+    parser: &mut Parser<'_>,
+    keyword: Keyword,
+    known: &[&str],
+) -> Result<BTreeMap<String, String>> {
     let mut options = BTreeMap::new();
-    for option in parser.parse_options(Keyword::WITH)? {
+    for option in parser.parse_options(keyword)? {
         let invalid = || {
             ErrorKind::Invalid
                 .error(format!("invalid or repeated option: {option}"))

@@ -8,7 +8,6 @@ use datafusion::arrow::datatypes::SchemaRef;
 use keld_sql_engine::{ErrorKind, Result, SqlError};
 use keld_streams::{BatchError, BatchOutput, Stream};
 
-use super::sink::Sink;
 use super::time_roles::TimeRole;
 use crate::changes::{Change, Changes, Origin, RowCodec, net_positions};
 use crate::operators::source::{self, TopicSource};
@@ -85,46 +84,6 @@ impl<'t> Flow<'t> {
             return Ok(None);
         };
         stateless::apply(&self.steps, decode(codec, &[initial])?)
-    }
-
-    /// Attaches the pending filters, and passes on the topic's records that they keep.
-    pub(super) fn copy_records(self) -> Result<TopicStream<'t>> {
-        let Upstream::Topic(stream, source) = self.upstream else {
-            return Err(ErrorKind::Invalid.error("only a filter of one topic can copy its records"));
-        };
-        let steps = self.steps;
-
-        Ok(stream.flat_map_batches(BATCH_RECORDS, move |inputs| {
-            let decoded = source.decode(&source::records(inputs), false).map_err(batch_error)?;
-            let kept = stateless::apply(&steps, decoded.changes).map_err(batch_error)?;
-            let copy = |Origin { input, key, .. }| {
-                let record = &inputs[input];
-                BatchOutput { input, key, value: record.value.clone(), timestamp: record.timestamp }
-            };
-            Ok(kept.into_iter().flat_map(|changes| changes.origins).map(copy).collect())
-        }))
-    }
-
-    /// Like [`Self::copy_records`], but `sink` writes the values. A tombstone stays one.
-    pub(super) fn filter_records(self, sink: Sink) -> Result<TopicStream<'t>> {
-        let Upstream::Topic(stream, source) = self.upstream else {
-            return Err(ErrorKind::Invalid.error("only a filter of one topic keeps tombstones"));
-        };
-        let steps = self.steps;
-
-        Ok(stream.flat_map_batches(BATCH_RECORDS, move |inputs| {
-            let decoded = source.decode(&source::records(inputs), false).map_err(batch_error)?;
-            let Some(kept) = stateless::apply(&steps, decoded.changes).map_err(batch_error)? else {
-                return Ok(Vec::new());
-            };
-
-            let timestamps: Vec<i64> = inputs.iter().map(|it| it.timestamp).collect();
-            let mut records = sink.records(&kept, &timestamps).map_err(batch_error)?;
-            for record in records.iter_mut().filter(|it| inputs[it.input].value.is_none()) {
-                record.value = None;
-            }
-            Ok(records)
-        }))
     }
 
     /// Attaches the pending operators, and `emit` behind them. `emit` also gets the timestamp of

@@ -139,7 +139,10 @@ impl<'t> Compiler<'t, '_> {
         (source, steps): (TopicSource, Vec<Arc<Step>>),
         is_outer: bool,
     ) -> Result<Flow<'t>> {
+        let prefix = if steps.is_empty() { "" } else { "scanned" };
+        let scanned = source.table.is_debezium.then(|| RowCodec::numbered(&source.schema, prefix));
         let table = LookupTable {
+            scanned: scanned.transpose()?,
             source,
             steps,
             key: self.join_key(right)?,

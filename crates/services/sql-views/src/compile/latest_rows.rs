@@ -3,15 +3,17 @@
 use std::sync::{Arc, OnceLock};
 
 use keld_record::Record;
-use keld_sql_engine::Result;
+use keld_sql_engine::change_events::snapshot_mark;
 use keld_sql_engine::decode::has_literal_placeholder;
 use keld_sql_engine::table::RowSource;
+use keld_sql_engine::{ErrorKind, Result};
 use keld_streams::BatchOutput;
 
 use super::flow::{BATCH_RECORDS, Flow, TopicStream, batch_error};
 use super::{Compiler, repartition_topic};
 use crate::changes::RowCodec;
 use crate::operators::latest::{Latest, SNAPSHOT_KEY, TRUNCATION_KEY, Version, broadcast_keys};
+use crate::operators::look_ahead::Unusable;
 use crate::operators::source::{self, TopicSource};
 
 type KeyedVersion = BatchOutput<String, Version<String>>;
@@ -33,12 +35,11 @@ impl<'t> Compiler<'t, '_> {
         let schema = Arc::clone(&source.schema);
         let codec = RowCodec::numbered(&schema, "")?;
         let name = self.add_stage("latest", &codec.describe());
-        let reporter = source.clone();
         let latest = Latest {
             forgets_deletions: source.table.rows == RowSource::View,
             is_debezium: source.table.is_debezium,
             follows_snapshots: source.table.follows_snapshots(),
-            on_unchanged: Box::new(move |snapshot| reporter.note_unchanged(snapshot)),
+            source: source.clone(),
         };
 
         let encoder = VersionEncoder {
@@ -65,13 +66,22 @@ impl VersionEncoder {
             return self.broadcast(TRUNCATION_KEY, &event, event.timestamp);
         }
 
-        let decoded = self.source.decode(records, false)?;
+        let decoded = match (self.source.decode(records, false), records) {
+            (Err(error), [(partition, record)])
+                if error.kind != ErrorKind::Cluster
+                    && self.is_superseded(*partition, record)? =>
+            {
+                return Ok(Vec::new());
+            }
+            (decoded, _) => decoded?,
+        };
         let mut outputs = Vec::with_capacity(records.len());
         for (input, (key, (partition, record))) in decoded.keys.into_iter().zip(records).enumerate()
         {
             let mut value = Version::<String>::of(&self.source.table, *partition, record);
             value.is_literal = decoded.has_unchanged
                 && record.value.as_deref().is_some_and(has_literal_placeholder);
+            value.offset = decoded.has_unchanged.then_some(record.offset.get());
             outputs.push(BatchOutput { input, key, value, timestamp: record.timestamp });
         }
         let rows = self.codec.encode(&decoded.changes.rows)?;
@@ -88,6 +98,18 @@ impl VersionEncoder {
             )?);
         }
         Ok(outputs)
+    }
+
+    /// A view that skips bad records does not search, which it would do for each of them.
+    fn is_superseded(&self, partition: i32, record: &Record) -> Result<bool> {
+        let key = self.source.key(record)?;
+        let unusable = Unusable {
+            key: key.as_deref(),
+            partition,
+            offset: record.offset.get(),
+            snapshot: snapshot_mark(record).id,
+        };
+        Ok(!self.source.client.view.skips_bad_records() && self.source.is_superseded(&unusable)?)
     }
 
     /// One copy of `event` for each task.

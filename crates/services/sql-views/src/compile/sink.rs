@@ -26,7 +26,7 @@ pub(crate) struct Sink {
     codec: RowCodec,
     output: Option<OutputSchema>,
     /// The columns `_key` and `_time` of a stream, which set the record's key and timestamp.
-    key: Option<usize>,
+    pub(super) key: Option<usize>,
     time: Option<usize>,
 }
 

@@ -1,18 +1,19 @@
-//! The checks of a source's records that can interrupt its view, or make it incomplete.
+//! The checks of a source's records that can interrupt its view.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use keld_record::Record;
-use keld_sql_engine::change_events::{snapshot_fields, snapshot_mark};
+use keld_sql_engine::change_events::{row_fields, snapshot_fields, snapshot_mark};
 use keld_sql_engine::table::RowSource;
 use keld_sql_engine::{
-    Result, Settings, StatementContext, changed_source_column, source_column_names,
+    Result, Settings, SqlError, StatementContext, changed_source_column, source_column_names,
     with_current_format,
 };
 
 use super::input_guard::{Interruption, stopping};
 use super::source::TopicSource;
+use crate::row_fields::{lost_column, missing_from_event};
 
 impl TopicSource {
     pub(super) fn check(&self, records: &[(i32, Record)]) -> Result<()> {
@@ -20,6 +21,7 @@ impl TopicSource {
             return Err(stopping());
         }
         self.check_format(records)?;
+        self.check_row_fields(records)?;
 
         if self.table.rows == RowSource::Records {
             if !self.event_fields.is_empty() {
@@ -27,13 +29,7 @@ impl TopicSource {
             }
             return self.await_lookups(records);
         }
-        let Some(cause) = self.changed_column(records)? else {
-            let marked = records.iter().filter(|_| self.table.is_debezium);
-            if let Some(id) = marked.map(|(_, record)| snapshot_mark(record).completed()).max() {
-                self.client.update_gaps(|gaps| gaps.add_snapshot(&self.table.name, id));
-            }
-            return Ok(());
-        };
+        let Some(cause) = self.changed_column(records)? else { return Ok(()) };
         let is_declared = self.table.is_declared;
         Err(self.client.guard.interrupt(Interruption::ColumnChanged { cause, is_declared }))
     }
@@ -79,9 +75,52 @@ impl TopicSource {
         Ok(())
     }
 
+    /// Compares the last row of a batch with the fields that the source had. No rebuild can repair a
+    /// missing one, because the sample would still have it.
+    fn check_row_fields(&self, records: &[(i32, Record)]) -> Result<()> {
+        let known = self.client.view.row_fields.get(&self.table.name);
+        let Some(known) = known.filter(|it| !it.is_captured && !self.event_fields.is_empty())
+        else {
+            return Ok(());
+        };
+
+        self.load_schemas(records)?;
+        let is_new = |it: &&Record| it.timestamp >= known.time_ms && snapshot_mark(it).id == 0;
+        let mut events = records.iter().rev().map(|(_, record)| record).filter(is_new);
+        let last = events.find_map(|it| row_fields(&self.table, self.client.context.schemas(), it));
+        match last.and_then(|it| missing_from_event(&self.table, known, &self.event_fields, &it)) {
+            Some(name) => Err(self.fail_without(name)),
+            None => Ok(()),
+        }
+    }
+
+    fn fail_without(&self, column: &str) -> SqlError {
+        self.client.guard.interrupt(Interruption::Failed(lost_column(&self.table, column)))
+    }
+
+    /// Fails if the snapshot `id`, whose rows have the `fields`, lacks one that the view reads from
+    /// events. A query that is newer than a migration can mean the old name, for the older events.
+    fn check_event_fields(&self, id: i64, fields: &[String]) -> Result<()> {
+        let view = &self.client.view;
+        let known = view.row_fields.get(&self.table.name);
+        // A snapshot's ID is its time.
+        let is_later = id >= known.map_or(view.built_ms, |it| it.time_ms);
+        let is_lost = |name: &&String| {
+            !fields.contains(name) && known.is_none_or(|it| it.names.contains(*name))
+        };
+        match self.event_fields.iter().find(is_lost) {
+            Some(name) if is_later && !fields.is_empty() => Err(self.fail_without(name)),
+            _ => Ok(()),
+        }
+    }
+
+    fn source_columns(&self) -> Result<Vec<String>> {
+        let context = Arc::clone(&self.client.context);
+        let topic = self.table.topic.clone();
+        self.client.wait(async move { source_column_names(&context, &topic).await })
+    }
+
     /// Every migration that changes a column's name or encoding starts a snapshot.
-    ///
-    /// A view of the events themselves continues, and only gets a caveat.
     fn changed_column(&self, records: &[(i32, Record)]) -> Result<Option<String>> {
         let table = &self.table;
         let mut checked = self.passed.fields.load(Ordering::Relaxed).max(table.snapshot);
@@ -107,6 +146,9 @@ impl TopicSource {
                 if change.is_some() {
                     return Ok(change);
                 }
+                if reads_events {
+                    self.check_event_fields(mark.id, &self.source_columns()?)?;
+                }
                 self.passed.types.fetch_max(mark.id, Ordering::Relaxed);
             }
 
@@ -115,20 +157,16 @@ impl TopicSource {
                 checked = checked.max(mark.completed());
                 continue;
             };
-            // A column can also be newer than this snapshot.
-            let source = self.clone();
-            fields.extend(self.client.wait(async move {
-                source_column_names(&source.client.context, &source.table.topic).await
-            })?);
-            let cause =
-                |name: &str| format!("column {name} of {} was renamed or dropped", table.name);
-            let mut selected = self.projection.iter().filter_map(|index| table.columns.get(*index));
             if reads_events {
-                for name in self.event_fields.iter().filter(|name| !fields.contains(name)) {
-                    self.client.update_gaps(|gaps| gaps.add_missing_field(&cause(name), mark.id));
+                self.check_event_fields(mark.id, &fields)?;
+            } else {
+                // A column can also be newer than this snapshot.
+                fields.extend(self.source_columns()?);
+                let mut selected = self.projection.iter().filter_map(|it| table.columns.get(*it));
+                if let Some(column) = selected.find(|column| !fields.contains(&column.name)) {
+                    let (column, table) = (&column.name, &table.name);
+                    return Ok(Some(format!("column {column} of {table} was renamed or dropped")));
                 }
-            } else if let Some(column) = selected.find(|column| !fields.contains(&column.name)) {
-                return Ok(Some(cause(&column.name)));
             }
             checked = mark.id;
             self.passed.fields.fetch_max(mark.id, Ordering::Relaxed);

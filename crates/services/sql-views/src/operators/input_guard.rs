@@ -6,10 +6,12 @@ use std::sync::{Arc, OnceLock};
 
 use futures_util::future::BoxFuture;
 use keld_sql_engine::{ErrorKind, Result, SqlError};
+use keld_streams::{ErrorResponse, InputRecord, Topology};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use super::gap_log::GapLog;
+use super::look_ahead::LaterRecords;
+use crate::statements::APPLICATION_PREFIX;
 
 /// The end offset of each partition, by topic.
 pub(crate) type InputOffsets = BTreeMap<String, BTreeMap<i32, i64>>;
@@ -25,6 +27,12 @@ pub(crate) enum Interruption {
     Restart(String),
     /// A column that the view reads has changed at its source.
     ColumnChanged { cause: String, is_declared: bool },
+    /// The record at `position` cannot be processed, or else a row that the view has computed.
+    BadRecord { position: Option<String>, reason: String },
+    /// An input has lost records that the next row may depend on, for this cause.
+    LostRecords(String),
+    /// The next row would be wrong. The text has the cause and the next step.
+    Failed(String),
 }
 
 /// The link between a view's sources and its runner.
@@ -33,8 +41,6 @@ pub(crate) struct InputGuard {
     pub(super) interruption: watch::Sender<Option<Interruption>>,
     /// With the offsets below which no record has to wait again.
     pub(super) lookups: OnceLock<(AwaitLookups, Mutex<InputOffsets>)>,
-    /// The runner sets it before the view starts.
-    pub(crate) gaps: OnceLock<Arc<GapLog>>,
 }
 
 /// The checks that one source has passed since the view started.
@@ -44,6 +50,7 @@ pub(crate) struct PassedChecks {
     /// The newest snapshots whose stored types, and whose rows, have been compared.
     pub(super) types: AtomicI64,
     pub(super) fields: AtomicI64,
+    pub(super) later: Mutex<Option<LaterRecords>>,
 }
 
 impl InputGuard {
@@ -63,10 +70,28 @@ impl InputGuard {
         }
     }
 
+    /// Makes the first failure of a record interrupt the view, instead of becoming a dead letter.
+    pub(crate) fn stop_at_bad_records(self: &Arc<Self>, topology: &Topology) {
+        let guard = Arc::clone(self);
+        topology.on_error(move |reason, record| {
+            let input = record.filter(|it| !it.topic.starts_with(APPLICATION_PREFIX));
+            let position = input.map(|InputRecord { topic, partition, offset, .. }| {
+                position(topic, partition, offset)
+            });
+            guard.interrupt(Interruption::BadRecord { position, reason: reason.to_owned() });
+            ErrorResponse::Stop
+        });
+    }
+
+    /// The first interruption counts, because later ones can be its effects.
     pub(super) fn interrupt(&self, interruption: Interruption) -> SqlError {
-        self.interruption.send_replace(Some(interruption));
+        self.interruption.send_modify(|first| *first = first.take().or(Some(interruption)));
         stopping()
     }
+}
+
+pub(super) fn position(topic: &str, partition: i32, offset: i64) -> String {
+    format!("topic {topic}, partition {partition}, offset {offset}")
 }
 
 /// An error that aborts the transaction, and blames no record.

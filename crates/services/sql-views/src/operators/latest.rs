@@ -8,6 +8,8 @@ use keld_sql_engine::table::TableSpec;
 use keld_streams::{Context, Json, ProcessError, Processor, Record};
 use serde::{Deserialize, Serialize};
 
+use super::look_ahead::Unusable;
+use super::source::TopicSource;
 use crate::changes::Change;
 
 /// The state key of the last `TRUNCATE` of each partition, and the start of the record keys that
@@ -31,6 +33,9 @@ pub(crate) struct Version<T> {
     /// Whether the row has the placeholder's text as a value, so that it must not be filled in.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_literal: bool,
+    /// The record's offset, if its row may have a placeholder.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) offset: Option<i64>,
     /// `None` if the record deletes the key.
     pub(crate) row: Option<T>,
 }
@@ -47,8 +52,7 @@ pub(crate) struct Latest {
     /// Whether rows can have Debezium's placeholder for a value that an update left unchanged.
     pub(crate) is_debezium: bool,
     pub(crate) follows_snapshots: bool,
-    /// Called with the snapshot ID of a row that keeps a placeholder, as after a change of its key.
-    pub(crate) on_unchanged: Box<dyn Fn(i64) + Send + Sync>,
+    pub(crate) source: TopicSource,
 }
 
 impl Json for Version<String> {}
@@ -70,6 +74,7 @@ impl<T> Version<T> {
             lsn: lsn(table, record),
             snapshot,
             is_literal: false,
+            offset: None,
             row: None,
         }
     }
@@ -82,6 +87,7 @@ impl<T> Version<T> {
             lsn: None,
             snapshot: Some(id),
             is_literal: false,
+            offset: None,
             row: None,
         }
     }
@@ -119,12 +125,13 @@ impl<T> Versions<T> {
 
     pub(crate) fn map<U>(self, convert: impl Fn(T) -> U) -> Versions<U> {
         let versions = self.0.into_iter().map(
-            |Version { partition, timestamp, lsn, snapshot, is_literal, row }| Version {
+            |Version { partition, timestamp, lsn, snapshot, is_literal, offset, row }| Version {
                 partition,
                 timestamp,
                 lsn,
                 snapshot,
                 is_literal,
+                offset,
                 row: row.map(&convert),
             },
         );
@@ -266,19 +273,25 @@ impl Processor for Latest {
 
         let mut versions = context.get(key)?.unwrap_or_default();
         let before = versions.current().cloned();
-        let mut version = value.clone();
+        let mut version = Version { offset: None, ..value.clone() };
         if let Some(row) = &mut version.row
             && self.is_debezium
+            && !value.is_literal
             && has_unchanged(row.as_bytes(), |_| true)
         {
-            let previous = before.as_ref().filter(|_| !value.is_literal);
             if let Some(filled) =
-                previous.and_then(|it| fill_unchanged(row.as_bytes(), it.as_bytes()))
+                before.as_ref().and_then(|it| fill_unchanged(row.as_bytes(), it.as_bytes()))
             {
                 *row = String::from_utf8_lossy(&filled).into_owned();
             }
             if has_unchanged(row.as_bytes(), |_| true) {
-                (self.on_unchanged)(value.snapshot.unwrap_or(0));
+                let record = Unusable {
+                    key: Some(key),
+                    partition: value.partition,
+                    offset: value.offset.unwrap_or(0),
+                    snapshot: value.snapshot.unwrap_or(0),
+                };
+                return self.source.leave_out_unchanged(&record).map_err(ProcessError::new);
             }
         }
         versions.update_after(&truncations, version);

@@ -7,18 +7,19 @@ use bytes::Bytes;
 use datafusion::arrow::datatypes::SchemaRef;
 use keld_client::Offset;
 use keld_record::Record;
-use keld_sql_engine::change_events::{
-    is_replaced, is_truncation, snapshot_mark, unchanged_warning,
-};
+use keld_sql_engine::change_events::{is_replaced, is_truncation, lost_value, snapshot_mark};
 use keld_sql_engine::decode::RecordDecoder;
+use keld_sql_engine::definitions::View;
 use keld_sql_engine::table::{NO_KEY, RowSource, TableSpec};
-use keld_sql_engine::{ErrorKind, Result, StatementContext, load_source_table};
+use keld_sql_engine::{
+    ErrorKind, OffsetRange, RangeReader, Result, StatementContext, TopicSnapshot, load_source_table,
+};
 use keld_streams::BatchInput;
 use tokio::runtime::Handle;
 
-use super::gap_log::GapLog;
-use super::input_guard::{InputGuard, PassedChecks};
+use super::input_guard::{InputGuard, Interruption, PassedChecks};
 use super::latest::Version;
+use super::look_ahead::Unusable;
 use crate::changes::{Changes, Origin, batch_of};
 
 /// A record of an input topic, as the topology passes it.
@@ -30,6 +31,7 @@ pub(crate) struct BlockingClient {
     pub(crate) context: Arc<StatementContext>,
     pub(crate) runtime: Handle,
     pub(crate) guard: Arc<InputGuard>,
+    pub(crate) view: Arc<View>,
     /// The rules of the view, which decide whether a migration changes the type of a column.
     pub(crate) semantics: keld_sql_engine::Semantics,
 }
@@ -41,7 +43,7 @@ pub(crate) struct TopicSource {
     pub(crate) projection: Vec<usize>,
     pub(crate) schema: SchemaRef,
     pub(crate) client: BlockingClient,
-    /// The fields that the view reads from `before` or `after`. It is empty for `latest()`.
+    /// The fields that the view reads from the rows in change events.
     pub(crate) event_fields: BTreeSet<String>,
     pub(crate) passed: Arc<PassedChecks>,
 }
@@ -70,25 +72,34 @@ impl BlockingClient {
         result.map_err(|error| ErrorKind::Cluster.error(error.message))
     }
 
-    /// Applies `change`, which returns whether it has added an entry, and stores that before the
-    /// view commits the rows that it concerns.
-    pub(crate) fn update_gaps(&self, change: impl FnOnce(&GapLog) -> bool) {
-        let Some(gaps) = self.guard.gaps.get() else { return };
-        if change(gaps) {
-            let gaps = Arc::clone(gaps);
-            let saved = async move {
-                gaps.save().await;
-                Ok(())
-            };
-            self.wait(saved).ok();
-        }
+    /// The current offsets of a topic that must exist.
+    pub(crate) fn offsets(&self, topic: &str) -> Result<TopicSnapshot> {
+        let context = Arc::clone(&self.context);
+        let topic = topic.to_owned();
+        self.wait(async move { context.offsets_now(&topic).await })
     }
 
     /// The number of partitions of a topic that must exist.
     pub(crate) fn partitions(&self, topic: &str) -> Result<i32> {
-        let (context, topic) = (Arc::clone(&self.context), topic.to_owned());
-        let snapshot = self.wait(async move { context.offsets_now(&topic).await })?;
-        Ok(i32::try_from(snapshot.ranges.len()).unwrap_or(i32::MAX))
+        Ok(i32::try_from(self.offsets(topic)?.ranges.len()).unwrap_or(i32::MAX))
+    }
+
+    /// Passes the records of `range` to `apply` in chunks, each with its partition.
+    pub(crate) fn read(
+        &self,
+        range: OffsetRange,
+        mut apply: impl FnMut(Vec<(i32, Record)>) -> Result<()>,
+    ) -> Result<()> {
+        let partition = range.partition.partition.get();
+        let mut reader =
+            (range.offsets() > 0).then(|| RangeReader::new(self.context.client(), range));
+        while let Some(mut taken) = reader.take() {
+            let (records, returned) = self.wait(async move { Ok((taken.next().await?, taken)) })?;
+            let Some(records) = records else { break };
+            apply(records.into_iter().map(|record| (partition, record)).collect())?;
+            reader = Some(returned);
+        }
+        Ok(())
     }
 }
 
@@ -125,13 +136,28 @@ impl TopicSource {
         newest.filter(|id| *id > self.table.snapshot)
     }
 
-    /// Notes that a row after the snapshot `snapshot` has kept the placeholder of a large value.
-    pub(crate) fn note_unchanged(&self, snapshot: i64) {
-        let TableSpec { name, topic, .. } = &*self.table;
-        self.client.update_gaps(|gaps| gaps.add_gap(name, snapshot, unchanged_warning(topic)));
+    /// Fails unless the view may leave out `record`, whose row has kept the placeholder of a large
+    /// value. The error is that of a bad record, unless it has interrupted the view.
+    pub(crate) fn leave_out_unchanged(&self, record: &Unusable<'_>) -> Result<()> {
+        let reason = lost_value(&self.table.topic);
+        if self.client.view.skips_bad_records() {
+            return Err(ErrorKind::Data.error(reason));
+        }
+        let interruption = match self.is_superseded(record) {
+            Ok(true) => return Ok(()),
+            Ok(false) => Interruption::Failed(reason),
+            Err(error) => Interruption::Restart(error.message),
+        };
+        Err(self.client.guard.interrupt(interruption))
     }
 
-    fn load_schemas(&self, records: &[(i32, Record)]) -> Result<()> {
+    /// The value of `_key`. The record's schemas must be loaded.
+    pub(crate) fn key(&self, record: &Record) -> Result<Option<String>> {
+        let decoder = RecordDecoder::new(&self.table, &[], self.client.context.schemas())?;
+        Ok(decoder.key(record).map(String::from))
+    }
+
+    pub(crate) fn load_schemas(&self, records: &[(i32, Record)]) -> Result<()> {
         let schemas = self.client.context.schemas();
         let all = records.iter().map(|(_, record)| record);
         if let Some(version) = schemas.missing_types_version(&self.table, all) {
@@ -167,11 +193,12 @@ impl TopicSource {
         let (mut origins, mut keys) = (Vec::with_capacity(records.len()), Vec::new());
         for (input, (partition, record)) in records.iter().enumerate() {
             if self.table.rows != RowSource::Records {
-                keys.push(
-                    decoder.key(record).ok_or_else(|| ErrorKind::Data.error(NO_KEY))?.into_owned(),
-                );
-                // Such a row may have other columns. It counts as a deletion.
-                if self.table.follows_snapshots() && is_replaced(record, self.table.snapshot) {
+                // Such a row may have other columns, or no key. It counts as a deletion.
+                let is_replaced =
+                    self.table.follows_snapshots() && is_replaced(record, self.table.snapshot);
+                let key = decoder.key(record).or(is_replaced.then_some("".into()));
+                keys.push(key.ok_or_else(|| ErrorKind::Data.error(NO_KEY))?.into_owned());
+                if is_replaced {
                     continue;
                 }
             }
@@ -184,10 +211,6 @@ impl TopicSource {
                 };
                 origins.push(Origin { input, weight: 1, id, key: record.key.clone() });
             }
-        }
-        // Only `latest()` in a materialized view has the previous row to take the value from.
-        if decoder.has_unchanged && self.client.guard.gaps.get().is_some_and(|it| it.is_stream) {
-            self.note_unchanged(0);
         }
         let rows = batch_of(&self.schema, decoder.finish()?.columns(), origins.len())?;
         Ok(Decoded {

@@ -33,6 +33,13 @@ pub(super) async fn obstacle(
         }
     }
 
+    if needs_tombstones(view) {
+        let caveats = Statuses::read(context).await?.caveats(view, 0);
+        if let Some(gap) = caveats.into_iter().find(|it| it.until_after.is_some()) {
+            return Ok(Some(gap.reason));
+        }
+    }
+
     let cause = match view.is_materialized {
         true => missed_tombstones(context, view).await?,
         false => expired_offsets(context, name, view).await?,

@@ -1,11 +1,10 @@
-//! Finds the caveats with which a view starts: lost rows of its inputs, and outdated rules.
+//! The checks before a view starts: lost records of its inputs, and outdated rules.
 
 use std::sync::Arc;
 
 use keld_client::GroupId;
 use keld_sql_engine::definitions::{Definitions, View};
 use keld_sql_engine::statement::Query;
-use keld_sql_engine::table::Tables;
 use keld_sql_engine::types::Column;
 use keld_sql_engine::{
     Planned, Result, Semantics, Session, StatementContext, keep_zones, lost_rows,
@@ -13,21 +12,20 @@ use keld_sql_engine::{
 
 use crate::caveat::Caveat;
 use crate::compile::is_same_plan;
-use crate::operators::gap_log::GapLog;
-use crate::statements::consumed_inputs;
+use crate::statements::{consumed_inputs, unprocessed};
 
 const OLD_RULES: &str = "it keeps the rules of an earlier release, by which its query can put a row on \
     the wrong day or round an amount wrongly: run CREATE OR REPLACE with the same query";
 
-/// Notes the lost rows of the partitions that the view is about to read for the first time.
-pub(super) async fn note_lost_rows(
+/// Describes the records that the view needs and has yet to read, if an input has lost any.
+pub(super) async fn lost_input(
     context: &StatementContext,
     view: &View,
-    tables: &Tables,
-    gaps: &GapLog,
-) -> Result<()> {
+    planned: &Planned,
+) -> Result<Option<String>> {
+    // The consumer notices a trim only in a partition for which it has an offset.
     let group = GroupId::new(view.application.as_str());
-    for table in tables.values() {
+    for table in planned.tables.values() {
         if !table.is_debezium || !consumed_inputs(view).contains(table.topic.as_str()) {
             continue;
         }
@@ -37,13 +35,19 @@ pub(super) async fn note_lost_rows(
         let committed = context.admin().list_group_offsets(&group, Some(&partitions)).await?;
         unread.ranges.retain(|range| !committed.contains_key(&range.partition));
         if (committed.is_empty() || unread.ranges.iter().any(|range| range.start > 0))
-            && let Some(lost) = lost_rows::find(context, &table.topic, &unread).await?
+            && let Some(cause) = lost_rows::find(context, table, &unread).await?
         {
-            gaps.add_gap(&table.name, lost.snapshot, lost.reason);
+            return Ok(Some(cause));
         }
     }
-    gaps.save().await;
-    Ok(())
+
+    for topic in lost_rows::versioned_topics(planned)? {
+        let unread = unprocessed(context, view, &context.offsets_now(topic).await?.ranges).await?;
+        if let Some(cause) = lost_rows::lost_versions(context, topic, &unread).await? {
+            return Ok(Some(cause));
+        }
+    }
+    Ok(None)
 }
 
 /// The defects of a view's plan.

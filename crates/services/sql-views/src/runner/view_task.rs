@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
-use keld_client::{ClientError, ErrorCode};
 use keld_definitions::writer::client_id_for;
 use keld_sql_engine::definitions::{Owner, View};
 use keld_sql_engine::statement::Query;
@@ -21,13 +20,13 @@ use super::upstream::Upstream;
 use super::{Runner, corrections, integer_widths, repairs, resumption, start_checks};
 use crate::caveat::Caveat;
 use crate::compile::{Compiled, compile, version};
-use crate::lineage;
-use crate::operators::gap_log::GapLog;
-use crate::operators::input_guard::{InputGuard, Interruption};
+use crate::operators::input_guard::InputGuard;
 use crate::operators::lookup::{Lookups, Spill};
 use crate::statements::Repair;
 use crate::status::{self, HEARTBEAT_INTERVAL, Status};
+use crate::{lineage, lookup_copy};
 
+mod failures;
 mod monitoring;
 mod owners;
 mod schedule;
@@ -109,7 +108,6 @@ pub(super) struct ViewTask {
     status_key: String,
     /// The last reported status, without the caveats of the sources. It is locked during a write.
     reported: Mutex<Option<Status>>,
-    gaps: Arc<GapLog>,
     /// Until this time, in Unix milliseconds, only a failure replaces the last status.
     probation_end_ms: AtomicI64,
     /// Changes or closes when the view must stop.
@@ -129,7 +127,6 @@ impl ViewTask {
         let Job { name, topic, view, owners, .. } = job;
         let id = format!("{:016x}", runner.client.env().random.next_u64());
         let status_key = status::key(&view.application, &id);
-        let gaps = Arc::new(GapLog::new(&runner.monitoring, &status_key, &view));
         Self {
             runner,
             name,
@@ -139,7 +136,6 @@ impl ViewTask {
             permitted_until: parking_lot::Mutex::default(),
             status_key,
             reported: Mutex::default(),
-            gaps,
             probation_end_ms: AtomicI64::new(0),
             stop,
         }
@@ -218,7 +214,9 @@ impl ViewTask {
         if let Some(needed) = self.needed_repair(context).await? {
             return Ok(RunEnd::NeedsRepair(needed));
         }
+        self.check_restore()?;
         if let Some(period_ms) = self.view.refresh_ms {
+            self.claim_topic(context).await;
             context.client().close_connections();
             return self.follow_schedule(period_ms).await;
         }
@@ -232,8 +230,11 @@ impl ViewTask {
         tracing::info!(view = self.name, "started a view");
         let Started { application, lookups, guard, hold_ms, .. } = &started;
         let ended = tokio::select! {
-            ended = application.wait_async() => self.after_exit(ended),
+            // An interruption explains the exit that follows it.
+            biased;
             interruption = guard.interrupted() => self.after_interruption(interruption),
+            ended = application.wait_async() => self.after_exit(ended),
+            never = lookup_copy::keep_current(&self.runner.monitoring, &self.view) => match never {},
             cause = integer_widths::await_change(&self.runner, &self.view) => {
                 Ok(RunEnd::NeedsRepair(Repair::LostState(cause)))
             }
@@ -339,7 +340,11 @@ impl ViewTask {
             ));
         }
 
-        start_checks::note_lost_rows(context, &self.view, &tables, &self.gaps).await?;
+        if !self.view.accepts_lost_records()
+            && let Some(cause) = start_checks::lost_input(context, &self.view, &planned).await?
+        {
+            return Err(self.lost_records(&cause));
+        }
         let view = (self.name.as_str(), &self.view);
         let PlanDefects { caveats, has_old_rules } =
             Box::pin(start_checks::plan_defects(&mut session, context, view, &query, &planned))
@@ -361,7 +366,6 @@ impl ViewTask {
                 directory: own.state_directory.join(&self.view.application),
                 memory_bytes_max: own.lookup_memory_bytes,
             });
-            guard.gaps.get_or_init(|| Arc::clone(&self.gaps));
             if let Some(upstream) = upstream {
                 if has_windows {
                     upstream.hold_watermarks(&topology);
@@ -377,44 +381,6 @@ impl ViewTask {
             corrections::start(&self.runner, &self.name, &self.view.application);
         }
         Ok(Started { application, lookups, guard, hold_ms, caveats })
-    }
-
-    fn after_exit(&self, ended: std::result::Result<(), ApplicationError>) -> Result<RunEnd> {
-        match ended {
-            Ok(()) => Ok(RunEnd::Stopped),
-            Err(error @ ApplicationError::PartitionsAdded { .. }) => {
-                self.after_interruption(Interruption::Restart(error.to_string()))
-            }
-            Err(ApplicationError::CannotResume { cause, .. }) => {
-                Ok(RunEnd::NeedsRepair(Repair::LostState(cause)))
-            }
-            Err(ApplicationError::Client(ClientError::Api { what, error }))
-                if error.code == ErrorCode::OFFSET_OUT_OF_RANGE =>
-            {
-                let cause = format!("records were deleted before the view had read them ({what})");
-                Ok(RunEnd::NeedsRepair(Repair::LostState(cause)))
-            }
-            Err(error) => Err(application_error(error)),
-        }
-    }
-
-    fn after_interruption(&self, interruption: Interruption) -> Result<RunEnd> {
-        match interruption {
-            Interruption::Restart(reason) => {
-                tracing::info!(view = self.name, reason, "restarting a view");
-                Ok(RunEnd::Restart)
-            }
-            Interruption::ColumnChanged { cause, is_declared: false }
-                if self.view.is_materialized =>
-            {
-                Ok(RunEnd::NeedsRepair(Repair::LostState(cause)))
-            }
-            Interruption::ColumnChanged { cause, is_declared } => {
-                let first = if is_declared { "declare the table again, and then " } else { "" };
-                Err(ErrorKind::Data
-                    .error(format!("{cause}: {first}run CREATE OR REPLACE for the view")))
-            }
-        }
     }
 
     /// The client ID with which the view's requests count against a user's quotas. Only the last

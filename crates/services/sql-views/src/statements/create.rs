@@ -8,7 +8,7 @@ use keld_sql_engine::statement::CreateView;
 use keld_sql_engine::{ErrorKind, Result, Session, StatementContext};
 
 use super::draft::{Draft, new_application};
-use super::{replace, topic_configs};
+use super::{replace, tolerance, topic_configs};
 
 /// Leaves room for the prefix and the suffixes of the internal topics.
 const NAME_BYTES_MAX: usize = 200;
@@ -19,6 +19,7 @@ pub async fn create(
     context: &Arc<StatementContext>,
     create: &CreateView,
 ) -> Result<()> {
+    let create = &tolerance::with_session(create, &session.settings)?;
     let (name, options) = (&create.name.text, &create.options);
     if let Some(existing) = context.definitions().await?.get(name) {
         if create.or_replace

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use datafusion::common::tree_node::{TreeNode as _, TreeNodeRecursion};
 use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{Expr, ExprSchemable as _, LogicalPlan};
-use keld_client::{Offset, Producer, ProducerRecord, SharedLog, TopicName};
+use keld_client::{Client, Offset, Producer, ProducerRecord, SharedLog, TopicName};
 use keld_sql_engine::definitions::{OutputFormat, OutputSchema, View};
-use keld_sql_engine::statement::{CreateView, Query};
+use keld_sql_engine::statement::{CreateView, Query, TOLERANCE_OPTIONS};
 use keld_sql_engine::table::{RowSource, Tables};
 use keld_sql_engine::types::{Column, ColumnType, UTC};
 use keld_sql_engine::windows::interval_ms;
@@ -17,10 +17,11 @@ use keld_sql_engine::{ErrorKind, Planned, Result, Session, SqlError, StatementCo
 use super::topic_configs::is_topic_config;
 use super::{
     DEFAULT_GRACE, DEFAULT_IDLE_TIMEOUT, output_schema, publication, scheduled_query, show_create,
-    wait_for_inputs,
+    tolerance, wait_for_inputs,
 };
 use crate::compile::{Compiled, OutputRecord, compile, newest_version, repartition_topic};
 use crate::output_formats::{schema_text, with_schema_id};
+use crate::row_fields;
 
 /// A view that has not been stored.
 pub(super) struct Draft {
@@ -70,6 +71,7 @@ impl Draft {
         let is_for_windows = |option: &&String| {
             !["partitions", "numbers", "format"].contains(&option.as_str())
                 && !is_topic_config(option)
+                && !TOLERANCE_OPTIONS.contains(&option.as_str())
         };
         if let Some(option) = options
             .keys()
@@ -100,6 +102,7 @@ impl Draft {
         let mut query = create.query.with_semantics(session.settings.semantics());
         if refresh_ms.is_some() {
             settings = scheduled_query::stored_settings(&session.settings)?;
+            tolerance::copy_to_settings(&create.options, &mut settings);
             context = scheduled_query::query_context(&context, &settings)?;
             query = Query::parse_scheduled(&query.text)?;
         }
@@ -122,7 +125,9 @@ impl Draft {
         }
 
         planned.check_formats()?;
-        let view = View { refresh_ms, settings, ..view_of(create, &planned, application)? };
+        let row_fields = row_fields::current(&context, &planned.tables).await?;
+        let view =
+            View { refresh_ms, settings, row_fields, ..view_of(create, &planned, application)? };
         Self::of_plan(session, &context, &create.name.text, view, planned).await
     }
 
@@ -159,7 +164,9 @@ impl Draft {
         } else {
             draft.apply(compile(&planned, &draft.view, name, context)?);
             draft.widest_input = check_inputs(context, &mut draft.view).await?;
-            lost_rows::report_all(context, &draft.view.tables).await?;
+            if !draft.view.accepts_lost_records() {
+                lost_rows::check_inputs(context, &planned).await?;
+            }
         }
 
         if let Some(output) = draft.view.output {
@@ -200,7 +207,11 @@ impl Draft {
             return Ok(());
         }
 
-        let producer = Producer::new(context.client(), publication::producer_config())?;
+        // Brokers tell a view's writers by their transactional ID or their client ID.
+        let mut config = context.client().config().clone();
+        config.client_id.clone_from(&self.view.application);
+        let client = Client::lazy(context.client().env().clone(), config);
+        let producer = Producer::new(&client, publication::producer_config())?;
         let mut deliveries = Vec::new();
         for record in &self.initial {
             let value = match (&record.value, self.view.output) {
@@ -248,6 +259,7 @@ async fn with_scheduled_alternative(
     let mut options = create.options.clone();
     options.retain(|option, _| {
         ["partitions", "numbers", "format"].contains(&option.as_str())
+            || TOLERANCE_OPTIONS.contains(&option.as_str())
             || create.is_materialized && is_topic_config(option)
     });
     options.insert("refresh".to_owned(), "1 minute".to_owned());

@@ -47,7 +47,7 @@ pub(super) async fn producer(
 }
 
 /// The settings with which the largest row can be written.
-pub(super) fn producer_config() -> ProducerConfig {
+pub(crate) fn producer_config() -> ProducerConfig {
     let defaults = ProducerConfig::default();
     ProducerConfig {
         request_bytes_max: MESSAGE_BYTES_MAX as usize,

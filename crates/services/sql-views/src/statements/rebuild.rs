@@ -264,6 +264,8 @@ async fn rebuild_stream(
     emptied.map_err(|error| {
         error.with_hint(format!("{name} has stopped, and a server will finish the rebuild"))
     })?;
+    let starts = context.offsets_now(&name).await?.ranges.iter().map(|it| it.start).sum();
+    draft.view.input_starts.insert(name.clone(), starts);
     current.check_unchanged(context).await?;
     Stored { name, columns: draft.columns, view: draft.view }.write(context).await
 }

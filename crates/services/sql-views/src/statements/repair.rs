@@ -142,7 +142,7 @@ async fn adopt_topics(context: &StatementContext, current: &mut Stored) -> Resul
     if obstacle(context, view).await?.is_none() {
         return Ok(restored);
     }
-    // The state is all that is left of the records that the inputs have lost.
+    // The state is all that is left of the records that the inputs have lost, so the user decides.
     view.is_restored = true;
     Ok(None)
 }

@@ -6,10 +6,12 @@ use std::sync::Arc;
 
 use keld_sql_engine::definitions::View;
 use keld_sql_engine::statement::CreateView;
-use keld_sql_engine::table::RowSource;
 use keld_sql_engine::types::Column;
-use keld_sql_engine::{ErrorKind, Result, Session, Settings, SqlError, StatementContext};
+use keld_sql_engine::{
+    ErrorKind, Result, Session, Settings, SqlError, StatementContext, lost_rows,
+};
 
+use super::complete_inputs::incomplete_input;
 use super::draft::{Draft, new_application};
 use super::progress::add_with_inputs;
 use super::show_create::has_postgres_types;
@@ -58,19 +60,9 @@ pub(super) async fn replace(
     check_no_cycle(context, name, &draft.view).await?;
     draft.view.topic_ids.extend(topic_id.map(|id| (name.clone(), id)));
 
-    let mut notices = std::mem::take(&mut draft.notices);
-    if view.is_materialized && view.refresh_ms.is_none() && draft.view.keep_ms.is_none() {
-        for table in draft.view.tables.values() {
-            if table.rows == RowSource::Records
-                && context.snapshot(&table.topic).await?.ranges.iter().any(|range| range.start > 0)
-            {
-                notices.push(format!(
-                    "topic {} no longer has its oldest records, so {name} now leaves them out, \
-                     even if its previous query had counted them",
-                    table.topic
-                ));
-            }
-        }
+    let notices = std::mem::take(&mut draft.notices);
+    if view.is_materialized && !draft.view.accepts_lost_records() {
+        check_totals(context, name, view, &draft.view).await?;
     }
     if view.is_materialized {
         drop_permissions::check(context, name, view).await?;
@@ -90,6 +82,26 @@ pub(super) async fn replace(
     }
     notices.into_iter().for_each(|notice| context.progress().notice(notice));
     Ok(())
+}
+
+/// Fails if the query `next` would lack records that `view` has counted from the same topics.
+async fn check_totals(
+    context: &StatementContext,
+    name: &str,
+    view: &View,
+    next: &View,
+) -> Result<()> {
+    let mut kept = View { keep_ms: next.keep_ms, ..view.clone() };
+    kept.tables.retain(|_, table| {
+        let id = next.topic_ids.get(&table.topic);
+        id.is_some() && id == view.topic_ids.get(&table.topic)
+    });
+    match incomplete_input(context, &kept).await? {
+        Some(cause) => Err(lost_rows::refusal(format!(
+            "{name} cannot be replaced without losing what it has counted, because {cause}"
+        ))),
+        None => Ok(()),
+    }
 }
 
 impl Stored {

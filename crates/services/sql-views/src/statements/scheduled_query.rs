@@ -21,7 +21,7 @@ use super::publication::ENTRY_BYTES;
 use crate::caveat::CaveatKind;
 use crate::changes::{Changes, Origin, RowCodec, batch_of, schema_of};
 use crate::compile::{OutputRecord, Sink};
-use crate::source_pipes;
+use crate::{row_fields, source_pipes};
 
 /// The layout of every such view, which has no state.
 pub(super) const LAYOUT: &str = "scheduled";
@@ -85,7 +85,10 @@ pub(super) async fn compute(
     let codec = RowCodec::numbered(&schema, "")?;
     let mut columns = sink.columns();
     keld_sql_engine::keep_zones(&mut columns, &planned);
-    lost_rows::report_all(context, &planned.tables).await?;
+    if !view.accepts_lost_records() {
+        lost_rows::check_inputs(context, &planned).await?;
+    }
+    row_fields::check_refresh(context, view, &planned).await?;
     report_stopped_sources(context, &planned.tables).await?;
 
     let mut duplicates: HashMap<String, u64> = HashMap::new();

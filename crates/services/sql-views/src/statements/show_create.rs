@@ -71,7 +71,7 @@ pub(super) fn view_statement(
 }
 
 /// The options of a view whose definition has only their effects.
-fn implied_options(view: &View) -> BTreeMap<String, String> {
+pub(super) fn implied_options(view: &View) -> BTreeMap<String, String> {
     let duration = |millis: i64| format!("{millis} milliseconds");
     let unless_default =
         |millis: i64, default: &str| (interval_ms(default) != Ok(millis)).then(|| duration(millis));

@@ -11,7 +11,7 @@ const RETENTION: &str = "retention.ms";
 const CLEANUP_POLICY: &str = "cleanup.policy";
 
 /// Holds the largest record of `keld-streams`, which is 32 MiB, with its framing.
-pub(super) const MESSAGE_BYTES_MAX: u32 = 33 << 20;
+pub(crate) const MESSAGE_BYTES_MAX: u32 = 33 << 20;
 
 /// The retention of a topic on a cluster with Kafka's defaults.
 const DEFAULT_RETENTION_MS: i64 = 7 * 86_400_000;

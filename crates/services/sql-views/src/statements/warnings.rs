@@ -128,9 +128,7 @@ async fn problems(context: &StatementContext, view: &View, statuses: &Statuses) 
             .is_ok_and(|it| it.ranges.iter().any(|it| it.end > 0))
     {
         problems.push(format!(
-            "is incomplete: it has left out bad records, such as values that do not fit the column \
-             types that it was created with. Topic {dead_letters} has those of its inputs. For \
-             fractions, declare the table or set numbers = 'double' in a new view"
+            "is incomplete: it has skipped bad records. Topic {dead_letters} has those of its inputs"
         ));
     }
 

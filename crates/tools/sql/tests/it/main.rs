@@ -3,6 +3,7 @@
 
 mod key_lookups;
 mod streams_reader;
+mod view_failures;
 mod view_owners;
 mod view_repairs;
 

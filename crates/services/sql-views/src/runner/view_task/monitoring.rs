@@ -136,7 +136,6 @@ impl ViewTask {
         }
         let written_ms = context.client().env().clock.wall_ms();
         let status = Status { written_ms, revision: self.view.revision, ..status.clone() };
-        self.gaps.save().await;
         let mut reported = self.reported.lock().await;
         *reported = Some(status.clone());
         self.write_with_sources(context, status).await;

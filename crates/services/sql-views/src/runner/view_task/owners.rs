@@ -6,6 +6,7 @@ use keld_node_requests::OwnerVerdict;
 use keld_sql_engine::{ErrorKind, Result, SqlError};
 
 use super::ViewTask;
+use crate::lineage::alter_statement;
 use crate::statements::note_lost_owner;
 
 /// How long a view relies on a check that has passed.
@@ -49,10 +50,7 @@ impl ViewTask {
     }
 
     fn needs_new_owner(&self, reason: &str) -> SqlError {
-        let kind = if self.view.is_materialized { "MATERIALIZED VIEW" } else { "STREAM" };
-        let name = &self.name;
-        ErrorKind::Denied.error(format!(
-            "{reason}. To continue, run ALTER {kind} \"{name}\" OWNER TO CURRENT_USER"
-        ))
+        let statement = alter_statement(&self.name, &self.view, "OWNER TO CURRENT_USER");
+        ErrorKind::Denied.error(format!("{reason}. To continue, run {statement}"))
     }
 }

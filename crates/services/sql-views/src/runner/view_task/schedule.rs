@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use keld_client::Client;
-use keld_sql_engine::{Result, Settings, StatementContext};
+use keld_client::{Client, NewTopic, TopicName};
+use keld_sql_engine::definitions::create_topic;
+use keld_sql_engine::{ErrorKind, Result, Settings, StatementContext};
 use keld_transport::timer;
 
 use super::{RunEnd, ViewTask};
@@ -17,6 +18,19 @@ const RETRY_MS: i64 = 60_000;
 const FINISH_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl ViewTask {
+    /// Creates the topic by which brokers know that only SQL may write the view's topic. The
+    /// application of an incremental view creates it for its dead letters.
+    pub(super) async fn claim_topic(&self, context: &StatementContext) {
+        let name = format!("{}-dead-letters", self.view.application);
+        let topic = NewTopic::new(TopicName::new(name.as_str())).with_partitions(1);
+        if matches!(context.describe(&name).await, Ok(None))
+            && let Err(error) = create_topic(context, topic).await
+            && error.kind != ErrorKind::AlreadyExists
+        {
+            tracing::warn!(view = self.name, %error, "brokers do not protect the view's topic");
+        }
+    }
+
     pub(super) async fn follow_schedule(&self, period_ms: i64) -> Result<RunEnd> {
         let clock = &*self.runner.client.env().clock;
         let mut stop = self.stop.clone();

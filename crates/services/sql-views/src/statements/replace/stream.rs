@@ -38,6 +38,12 @@ pub(super) async fn replace(
     Statuses::read(context).await?;
     draft.register_schema(context).await?;
     current.check_unchanged(context).await?;
+    // The stream keeps its rows, and so still depends on the records that it has read.
+    for (topic, starts) in &current.view.input_starts {
+        if current.view.topic_ids.get(topic) == draft.view.topic_ids.get(topic) {
+            draft.view.input_starts.insert(topic.clone(), *starts);
+        }
+    }
     let view = View {
         revision: current.view.revision.wrapping_add(1),
         rebuild: current.view.rebuild,

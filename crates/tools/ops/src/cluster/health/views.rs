@@ -59,8 +59,6 @@ pub(crate) struct View {
     pub(crate) rebuild: Option<String>,
     paused_by: Option<String>,
     #[serde(default)]
-    is_restored: bool,
-    #[serde(default)]
     first_defects: Vec<String>,
     /// Whether a server has recently reported on the view, without an error.
     #[serde(skip)]
@@ -323,13 +321,6 @@ fn diagnose(view: &View, statuses: &[&Status], now_ms: i64) -> Option<ViewProble
         return is_overdue.then(|| {
             ViewProblem::warning(problem, "make its query cheaper, or its period longer")
         });
-    }
-    if view.is_restored {
-        let problem = "is incomplete: it has continued from a backup".to_owned();
-        return Some(ViewProblem::warning(
-            problem,
-            "check its rows, and then replace or rebuild it",
-        ));
     }
     if live().all(|it| it.is_waiting) {
         let problem = "is out of date: it waits for the views that it reads".to_owned();
