@@ -127,7 +127,7 @@ fn update_and_delete_work_on_every_kind_of_table() {
     }
     test.resume("db");
     for table in ["keyless", "deferred", "muted", "child", "late", "part"] {
-        let last = if table == "deferred" { "d3 r2" } else { "r2" };
+        let last = if ["deferred", "muted"].contains(&table) { "d3 r2" } else { "r2" };
         test.await_read_again(&format!("db.public.{table}"), "c2 c3", last);
         test.await_keyless(table);
     }
