@@ -5,6 +5,7 @@
 //! several times per second. Processes with the same application ID share the tasks and take over
 //! from failed ones.
 
+mod added_partitions;
 mod builder;
 mod changelog_reader;
 mod events;
@@ -27,7 +28,6 @@ mod settings;
 mod start_position;
 mod topic_configs;
 mod topic_layout;
-mod trimmed_changelogs;
 mod worker;
 
 pub use builder::{InvalidSettings, SettingsBuilder};
@@ -232,7 +232,7 @@ impl Application {
             async move {
                 let client = Client::connect(env, settings.client.clone()).await?;
                 pattern_inputs::expand(&client, &mut plan, &settings).await?;
-                let layout = Layout::prepare(client.clone(), Arc::new(plan), &settings).await?;
+                let layout = Layout::prepare(client.clone(), plan, &settings).await?;
                 start_position::apply(&client, &layout, &settings).await?;
                 Ok::<_, ApplicationError>((client, layout))
             }
@@ -347,13 +347,19 @@ impl Application {
         self.router.process.counts()
     }
 
+    /// Returns the late and dead-letter records of the tasks that this process has run, including
+    /// those that their earlier owners committed. [`Counts::committed`] has those of all tasks.
+    pub fn total_counts(&self) -> Counts {
+        self.router.process.total_counts()
+    }
+
     /// Returns the approximate memory use of this process's state stores, in bytes.
     pub fn state_bytes(&self) -> usize {
         self.router.process.state_bytes()
     }
 
     /// Returns the lowest watermark of this process's tasks in Unix milliseconds. It is `None`
-    /// without [`Topology::use_watermarks`], and until every input has reported.
+    /// if the topology has none, and until every input has reported.
     pub fn watermark(&self) -> Option<i64> {
         self.router.process.watermark()
     }

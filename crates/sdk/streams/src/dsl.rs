@@ -30,10 +30,10 @@ pub use versioned_table::VersionedTable;
 pub use windowed::{GroupedSessions, GroupedWindows};
 
 use crate::error_handler::{ErrorHandler, ErrorResponse, InputRecord};
-use crate::record_forwarding::{Downstream, OperatorFn, Record, catch_panic};
+use crate::record_forwarding::{Downstream, OperatorFn, OperatorResult, Record, catch_panic};
 use crate::serdes::{BadData, Data, Field, schema_headers};
 use crate::store::StoreOptions;
-use crate::task_state::{Failure, SinkId, StoreId};
+use crate::task_state::{Failure, SinkId, State, StoreId};
 use crate::topology_graph::{EmitChange, Log, NodeId, Plan, Reader, StorePlan, Topic, Types};
 use crate::window::millis;
 use keld_record::Header;
@@ -198,13 +198,12 @@ impl Topology {
         self.plan().added_stores.insert(name.to_owned());
     }
 
-    /// Closes windows by watermarks instead of stream time.
+    /// Closes windows by watermarks alone, so that they also close without input.
     ///
-    /// A window then closes once every input partition has passed its end plus the grace period,
-    /// also behind a repartition topic, so a partition that is read faster than the others makes
-    /// no record late. A partition that is read to its end and has had no record for
-    /// `idle_timeout` follows the wall clock minus `idle_timeout`, so windows also close without
-    /// input.
+    /// A window closes once every input partition has passed its end plus the grace period. A
+    /// partition that is read to its end and has had no record for `idle_timeout` follows the wall
+    /// clock minus `idle_timeout`. Without this call, a window also waits for a later record in its
+    /// own task.
     ///
     /// The topology may have tumbling and hopping windows, but one behind another only after
     /// [`chain_windows`](Self::chain_windows). It is rejected if it has sliding or session windows,
@@ -270,6 +269,16 @@ impl Topology {
     /// commit.
     fn emit(&self, store: StoreId, emit: Arc<EmitChange>) {
         self.plan().stores[store.0].emit = Some(emit);
+    }
+
+    /// Registers the function that emits what closes when the stream time of `store` advances between
+    /// two times without a record, because its limit has risen.
+    fn on_time_limit(
+        &self,
+        store: StoreId,
+        close: impl Fn(&mut State, i64, i64) -> OperatorResult + Send + Sync + 'static,
+    ) {
+        self.plan().time_limits.closers.push((store, Arc::new(close)));
     }
 
     fn sink(&self, topic: Topic, input: NodeId) -> SinkId {

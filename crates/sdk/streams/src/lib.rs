@@ -34,12 +34,14 @@
 mod application;
 mod dsl;
 mod error_handler;
+mod key_flow;
 mod record_forwarding;
 mod serdes;
 mod store;
 mod task;
 mod task_state;
 mod test_driver;
+mod time_limit;
 mod topic_patterns;
 mod topology_graph;
 mod watermark;
@@ -67,6 +69,7 @@ pub use keld_client::{
     self as client, Address, Bytes, ClientConfig, ClientError, Compression, Header, InvalidAddress,
     TransactionError,
 };
+pub use keld_config::Secret;
 pub use {serde, serde_json};
 
 #[doc(hidden)]

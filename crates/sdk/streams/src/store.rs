@@ -91,6 +91,8 @@ struct Counters {
     /// The watermark of a window store, if the topology uses watermarks. It replaces `seen`, and
     /// is persisted in a store of its own instead of the snapshot.
     watermark: Option<i64>,
+    /// The time beyond which `seen` and `latest` close and expire nothing. It commits with the offsets.
+    limit: i64,
 }
 
 /// A key-value store with commit and rollback, held in memory and optionally spilled to disk.
@@ -121,7 +123,8 @@ pub(crate) struct Store {
 
 impl Store {
     pub(crate) fn new(shape: StoreOptions) -> Self {
-        let counters = Counters { latest: -1, seen: -1, number: 0, watermark: None };
+        let counters =
+            Counters { latest: -1, seen: -1, number: 0, watermark: None, limit: i64::MAX };
         Self {
             shape,
             slots: Slots::new(shape.is_sorted),
@@ -369,8 +372,8 @@ impl Store {
     /// timestamps have expired.
     pub(crate) fn horizon(&self) -> i64 {
         let retention = self.shape.kind.retention();
-        let Counters { latest, watermark, .. } = self.counters;
-        let now = watermark.map_or(latest, |watermark| watermark.min(latest));
+        let Counters { latest, watermark, limit, .. } = self.counters;
+        let now = watermark.unwrap_or(limit).min(latest);
         retention.map_or(i64::MIN, |retention| now - retention + 1)
     }
 
@@ -520,7 +523,7 @@ impl Store {
                     slot.may_be_on_disk = true;
                 }
             }
-            self.counters = Counters { latest, seen, number, watermark: None };
+            self.counters = Counters { latest, seen, number, watermark: None, limit: i64::MAX };
             self.counters_before = self.counters;
         }
         self.keyspace = Some(keyspace);

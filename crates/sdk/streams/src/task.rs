@@ -212,6 +212,52 @@ impl Task {
         Ok(())
     }
 
+    /// Limits the stream time of the stores that need it. Without a `committed` limit, they are new
+    /// or have had none, and continue from their stream time. Call once, before `load_watermarks`.
+    pub(crate) fn load_time_limit(&mut self, committed: Option<i64>) {
+        // A topology that has gained `use_watermarks` has closed its windows only up to the limit.
+        for windows in self.plan.fixed_windows.iter().filter(|it| it.watermark_store.is_some()) {
+            self.state.store_mut(windows.store).load_time_limit(committed.unwrap_or(i64::MAX));
+        }
+
+        let limited = &self.plan.time_limits.stores;
+        let newest = limited.iter().map(|store| self.state.stores[store.0].newest_time()).max();
+        for store in limited {
+            self.state.store_mut(*store).load_time_limit(committed.or(newest).unwrap_or(UNKNOWN));
+        }
+    }
+
+    /// The limit of stream time, if one of `stores` has it.
+    pub(crate) fn time_limit(&self, stores: &[StoreId]) -> Option<i64> {
+        let store = self.plan.time_limits.stores.iter().find(|store| stores.contains(store))?;
+        Some(self.state.stores[store.0].time_limit())
+    }
+
+    /// The time up to which the limit must rise before it holds nothing back.
+    pub(crate) fn time_beyond_limit(&self) -> Option<i64> {
+        let limited = self.plan.time_limits.stores.iter().map(|it| &self.state.stores[it.0]);
+        limited.filter(|it| it.newest_time() > it.time_limit()).map(Store::newest_time).max()
+    }
+
+    /// Lets the stream time of `stores` advance up to `watermark`, and emits what that closes.
+    pub(crate) fn raise_time_limit(
+        &mut self,
+        stores: &[StoreId],
+        watermark: i64,
+    ) -> Result<(), StateError> {
+        let Self { plan, state, .. } = self;
+        state.source = None;
+        for store in plan.time_limits.stores.iter().filter(|store| stores.contains(store)) {
+            let (before, now) = state.store_mut(*store).raise_time_limit(watermark);
+            let closer = plan.time_limits.closers.iter().find(|(closed, _)| closed == store);
+            if let Some((_, close)) = closer.filter(|_| now > before) {
+                let done = close(state, before, now);
+                settle(state, done)?;
+            }
+        }
+        Ok(())
+    }
+
     /// With `Updates::Last`, forwards the table changes since the last commit to the downstream
     /// operators. Does nothing in other modes.
     ///

@@ -5,6 +5,7 @@
 use crate::error_handler::{ErrorHandler, ErrorResponse, InputRecord};
 use crate::serdes::{BadData, Data, Field, FieldBuffer, schema_headers};
 use crate::store::{DISK_KEY_BYTES_MAX, DiskError, Entry, Kind, Raw, Store, StoreOptions};
+use crate::watermark::WatermarkRecord;
 use bytes::Bytes;
 use keld_client::partition_for_key;
 use keld_record::Header;
@@ -98,6 +99,10 @@ pub(crate) struct Source {
 }
 
 impl Source {
+    pub(crate) fn watermark(&self) -> Option<WatermarkRecord> {
+        WatermarkRecord::parse((self.key.as_ref(), self.value.as_ref()), &self.headers)
+    }
+
     pub(crate) fn as_input(&self) -> InputRecord<'_> {
         InputRecord {
             topic: self.topic.as_str(),

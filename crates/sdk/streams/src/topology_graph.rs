@@ -243,6 +243,20 @@ pub(crate) struct FixedWindowPlan {
     pub(crate) close: Arc<CloseWindows>,
 }
 
+/// The stores and joins of a topology that depend on the order of timestamps.
+#[derive(Default)]
+pub(crate) struct TimeLimits {
+    /// The functions that emit what a store's stream time has closed when its limit rises. A store
+    /// also needs one if it uses stream time and has no retention.
+    pub(crate) closers: Vec<(StoreId, Arc<CloseWindows>)>,
+    /// The tables in which a stream looks up rows.
+    pub(crate) joined_tables: Vec<NodeId>,
+    /// The stores that have a limit, in topology order.
+    pub(crate) stores: Vec<StoreId>,
+    /// The interleaved repartition topics that feed `joined_tables`.
+    pub(crate) table_topics: BTreeSet<Topic>,
+}
+
 /// The function of `Topology::await_writer`.
 pub(crate) type AwaitWriter = dyn Fn() -> BoxFuture<'static, Option<i64>> + Send + Sync;
 
@@ -271,6 +285,7 @@ pub(crate) struct Plan {
     pub(crate) globals: Vec<GlobalPlan>,
     pub(crate) punctuations: Vec<Punctuation>,
     pub(crate) fixed_windows: Vec<FixedWindowPlan>,
+    pub(crate) time_limits: TimeLimits,
     pub(crate) batch_operators: Vec<Arc<FlushBatch>>,
     /// The idle timeout of input partitions in milliseconds, if the topology uses watermarks.
     pub(crate) idle_timeout_ms: Option<i64>,
@@ -414,24 +429,6 @@ impl Plan {
     pub(crate) fn readers_of(&self, topic: &Topic) -> Vec<usize> {
         let readers = self.readers.iter().enumerate();
         readers.filter(|(_, reader)| reader.topic == *topic).map(|(place, _)| place).collect()
-    }
-
-    /// Whether the records of `topic` reach a store or a join without being repartitioned, so that
-    /// each key must stay in its partition.
-    pub(crate) fn is_keyed(&self, topic: &Topic) -> bool {
-        let readers = self.readers.iter().filter(|reader| reader.topic == *topic);
-        let mut reached: BTreeSet<NodeId> = readers.map(|reader| reader.node).collect();
-
-        // An operator comes after its inputs.
-        for (index, node) in self.nodes.iter().enumerate() {
-            if node.inputs.iter().any(|input| reached.contains(input)) {
-                if node.inputs.len() > 1 && node.name != MERGE {
-                    return true;
-                }
-                reached.insert(NodeId(index));
-            }
-        }
-        self.stores.iter().any(|store| reached.contains(&store.node))
     }
 
     /// The stores whose time to live follows the watermark.

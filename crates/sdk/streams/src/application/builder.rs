@@ -98,6 +98,14 @@ impl SettingsBuilder {
         self
     }
 
+    /// The bearer token that callers of [`serve_at`](Self::serve_at) must send, except for
+    /// `/metrics`. All instances need the same one. Default: none, with which state is served only
+    /// at a loopback address.
+    pub fn serve_token(mut self, token: &str) -> Self {
+        self.settings.serve_token = Some(token.into());
+        self
+    }
+
     /// Sets whether tables emit every change immediately, or only the last change per key at each
     /// commit. Default: [`Updates::Each`].
     pub fn updates(mut self, updates: Updates) -> Self {
@@ -257,6 +265,12 @@ impl SettingsBuilder {
                 settings.host.is_none() || settings.serve_at.is_none(),
                 "an application with a `host` cannot have `serve_at`",
             ),
+            (
+                settings.serve_token.as_ref().map(|token| token.reveal()).is_none_or(|token| {
+                    !token.is_empty() && token.bytes().all(|byte| byte.is_ascii_graphic())
+                }),
+                "`serve_token` must consist of one or more visible ASCII characters",
+            ),
             (!settings.session_timeout.is_zero(), "`session.timeout.ms` must be positive"),
             (
                 settings.replication_factor.is_none_or(|replicas| replicas > 0),
@@ -311,6 +325,7 @@ mod tests {
             (Settings::builder("a shop", "localhost:9092"), "`application.id`"),
             (Settings::builder("shop", "localhost"), "`bootstrap.servers`"),
             (shop().serve_at("8080"), "`serve_at`"),
+            (shop().serve_token(""), "`serve_token`"),
             (shop().threads(0), "`threads`"),
             (shop().batch_bytes(0), "`batch.size`"),
             (shop().start_at(StartPosition::Timestamp(-1)), "`start_at`"),

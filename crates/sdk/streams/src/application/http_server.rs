@@ -8,6 +8,8 @@
 //! | `/state/NAME?from=&to=&count=` | a range of entries, in byte order of the keys |
 //! | `/metrics` | Prometheus metrics |
 //! | `/tasks/...` | queries between instances |
+//!
+//! All but `/metrics` need `Settings::serve_token`, or else a listener on loopback.
 
 use super::ApplicationError;
 use super::instance_state::{KeySelection, QueryRow};
@@ -19,32 +21,46 @@ use crate::topology_graph::Types;
 use axum::Router;
 use axum::extract::{Path, Query, Request, State};
 use axum::http::StatusCode;
-use axum::http::header::CONTENT_TYPE;
-use axum::middleware::{Next, from_fn};
+use axum::http::header::{AUTHORIZATION, CONTENT_TYPE, WWW_AUTHENTICATE};
+use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::response::{IntoResponse, Json, Response};
 use axum::routing::get;
-use keld_config::{HostPort, HttpConfig, HttpListener, PortInUse};
+use keld_config::{HostPort, HttpConfig, HttpListener, PortInUse, Secret};
 use keld_env::Address;
 use keld_http::access::foreign_host;
 use keld_http::{OPEN_METRICS_TYPE, Site, serve};
 use keld_metrics::{Labels, MetricFamily};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
 
 /// The maximum number of state store entries in the HTTP response to a range query.
 const COUNT_MAX: usize = 1_000;
 
 type QueryParameters = Query<BTreeMap<String, String>>;
 
+const NO_TOKEN: &str =
+    "state is served only at a loopback address: set `serve_token` to serve it at this one";
+
+/// The conditions for reading state.
+struct StateAccess {
+    token: Option<Secret>,
+    /// Known once the listener is bound, because `serve_at` can have a host name.
+    is_loopback: OnceLock<bool>,
+}
+
 /// Starts the HTTP server for state queries and metrics, and returns its address.
 pub(super) async fn open(router: QueryRouter, at: &Address) -> Result<String, ApplicationError> {
     let env = router.process.env.clone();
+    let token = router.process.settings.serve_token.clone();
+    let access = Arc::new(StateAccess { token, is_loopback: OnceLock::new() });
     let routes = Router::new()
         .route("/", get(topology))
         .route("/state", get(names))
         .route("/state/{name}", get(range))
         .route("/state/{name}/{key}", get(one))
         .route("/tasks/{store}/{partition}", get(task))
+        .route_layer(from_fn_with_state(Arc::clone(&access), authenticate))
         .route("/metrics", get(metrics))
         .layer(from_fn(check_host))
         .with_state(router);
@@ -54,8 +70,44 @@ pub(super) async fn open(router: QueryRouter, at: &Address) -> Result<String, Ap
     let site = Site { name: "interactive queries", option: "serve_at", routes };
     let listening = serve(&env, &config, site).await;
     let listening = listening.map_err(|error| ApplicationError::Listen(error.to_string()))?;
+    let is_loopback = || listening.iter().all(|address| address.ip().is_loopback());
+    if !*access.is_loopback.get_or_init(is_loopback) && access.token.is_none() {
+        tracing::warn!(%at, "{NO_TOKEN}");
+    }
+
     let port = listening.first().map_or(at.port, std::net::SocketAddr::port);
     Ok(Address { host: at.host.clone(), port }.to_string())
+}
+
+async fn authenticate(
+    State(access): State<Arc<StateAccess>>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let header = request.headers().get(AUTHORIZATION).and_then(|value| value.to_str().ok());
+    let sent = header.and_then(|value| value.split_once(' '));
+    let sent = sent.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("Bearer"));
+    let refusal = match &access.token {
+        Some(token) if !sent.is_some_and(|(_, sent)| is_token(sent, token)) => {
+            let text = "authentication required: send `Authorization: Bearer` with `serve_token`\n";
+            Some((StatusCode::UNAUTHORIZED, [(WWW_AUTHENTICATE, "Bearer")], text).into_response())
+        }
+        None if access.is_loopback.get() != Some(&true) => {
+            Some((StatusCode::FORBIDDEN, format!("{NO_TOKEN}\n")).into_response())
+        }
+        Some(_) | None => None,
+    };
+    match refusal {
+        Some(refusal) => refusal,
+        None => next.run(request).await,
+    }
+}
+
+/// Takes the same time wherever the two differ.
+fn is_token(sent: &str, token: &Secret) -> bool {
+    let pairs = sent.bytes().zip(token.reveal().bytes());
+    let difference = pairs.fold(0, |difference, (one, other)| difference | (one ^ other));
+    sent.len() == token.reveal().len() && std::hint::black_box(difference) == 0
 }
 
 /// Stops DNS rebinding, by which a web page could read the state stores.

@@ -118,6 +118,8 @@ pub(super) struct Process {
     pub(super) outages: InputOutages,
     is_stopping: AtomicBool,
     counts: Mutex<Counts>,
+    /// The committed counts of each task that has run here, since the group's first commit.
+    total_counts: Mutex<BTreeMap<TaskId, Counts>>,
     /// The number of records that each operator of the topology has forwarded.
     steps: Mutex<Vec<u64>>,
     inboxes: Vec<QueryInbox>,
@@ -164,6 +166,7 @@ impl Process {
             outages: InputOutages::new(&layout),
             is_stopping: AtomicBool::new(false),
             counts: Mutex::default(),
+            total_counts: Mutex::default(),
             steps: Mutex::new(vec![0; layout.plan.nodes.len()]),
             inboxes: (0..settings.threads.max(1)).map(|_| QueryInbox::default()).collect(),
             owners: Mutex::default(),
@@ -209,6 +212,19 @@ impl Process {
 
     pub(super) fn counts(&self) -> Counts {
         *self.counts.lock()
+    }
+
+    pub(super) fn set_total_counts(&self, task: TaskId, counts: Counts) {
+        self.total_counts.lock().insert(task, counts);
+    }
+
+    pub(super) fn total_counts(&self) -> Counts {
+        let mut total = Counts::default();
+        for counts in self.total_counts.lock().values() {
+            total.late += counts.late;
+            total.dead += counts.dead;
+        }
+        total
     }
 
     pub(super) fn report(&self, thread: usize, report: ThreadMetrics) {

@@ -4,13 +4,13 @@
 //! instance, or any client that can read the group's offsets, can therefore find the owner.
 
 use super::instance_state::{KeySelection, Process, QueryRow, StateQuery};
+use super::offset_metadata::OffsetMetadata;
 use super::topic_layout::TaskId;
 use crate::serdes::{BadData, Data, encode};
 use crate::store::{KEYS_END, Kind, Raw, window_key, window_of};
 use crate::task_state::{GlobalId, StoreId};
 use keld_client::{Admin, Client, ClientError, parse_addresses, partition_for_key};
 use keld_config::SslOptions;
-use keld_env::Env;
 use keld_transport::https::{Endpoint, Request};
 use keld_transport::timer;
 use keld_types::{GroupId, TopicPartition};
@@ -153,7 +153,7 @@ impl QueryRouter {
             };
             let owner = owner.ok_or_else(nobody)?;
             let path = path_of(store, task.partition, &wanted);
-            let there = fetch(&self.process.env, owner, &path).await.map_err(|error| {
+            let there = fetch(&self.process, owner, &path).await.map_err(|error| {
                 QueryError::NotNow(format!(
                     "cannot query state store `{name}` on {owner} ({error})"
                 ))
@@ -200,8 +200,8 @@ impl QueryRouter {
         let admin = Admin::new(self.client.clone());
         let committed = admin.list_group_offsets(&group, Some(&partitions)).await?;
         let owners = committed.into_iter().filter_map(|(partition, offset)| {
-            let owner = super::offset_metadata::endpoint(&offset.ok()?.metadata)?.to_owned();
-            Some((*inputs.get(&partition)?, owner))
+            let owner = OffsetMetadata::decode(&offset.ok()?.metadata).endpoint;
+            Some((*inputs.get(&partition)?, owner)).filter(|(_, owner)| !owner.is_empty())
         });
         Ok(owners.collect())
     }
@@ -223,13 +223,16 @@ fn path_of(store: StoreId, partition: i32, wanted: &KeySelection) -> String {
 
 /// Sends a state store query over HTTP to the application instance at the address `owner`, and
 /// returns the result rows.
-async fn fetch(env: &Env, owner: &str, path: &str) -> io::Result<Vec<QueryRow>> {
+async fn fetch(process: &Process, owner: &str, path: &str) -> io::Result<Vec<QueryRow>> {
     let at = parse_addresses(owner).map_err(io::Error::other)?;
     let at = at.first().ok_or(io::ErrorKind::AddrNotAvailable)?;
-    let endpoint = Endpoint::new(env, &format!("http://{at}{path}"), &SslOptions::default());
+    let token = process.settings.serve_token.as_ref();
+    let head = token.map(|token| format!("Authorization: Bearer {}\r\n", token.reveal()));
+    let endpoint =
+        Endpoint::new(&process.env, &format!("http://{at}{path}"), &SslOptions::default());
     let request = Request {
         method: "GET",
-        head: "",
+        head: head.as_deref().unwrap_or_default(),
         body: &[],
         answer_bytes_max: RESPONSE_BYTES_MAX,
         timeout: QUERY_TIMEOUT,
@@ -241,6 +244,9 @@ async fn fetch(env: &Env, owner: &str, path: &str) -> io::Result<Vec<QueryRow>> 
         }
         _ => error,
     })?;
+    if matches!(answer.status, 401 | 403) {
+        return Err(io::Error::other("access denied; give all instances the same `serve_token`"));
+    }
     if answer.status != 200 {
         return Err(io::Error::other(format!("HTTP status {}", answer.status)));
     }

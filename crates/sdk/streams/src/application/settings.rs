@@ -3,6 +3,7 @@
 use super::events::Listener;
 use super::host::Host;
 use keld_client::{ClientConfig, Compression, InvalidAddress, parse_addresses};
+use keld_config::Secret;
 use keld_env::Address;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -80,6 +81,9 @@ pub struct Settings {
     /// `application.server`: the HTTP address for state queries and metrics, which other instances
     /// also use. Port 0 picks a free port. Default: none.
     pub serve_at: Option<Address>,
+    /// The bearer token that callers of `serve_at` must send, except for `/metrics`. All instances
+    /// need the same one. Without it, state is served only at a loopback address. Default: none.
+    pub serve_token: Option<Secret>,
     /// Whether tables emit every change immediately, or only the last change per key at each
     /// commit. Default: [`Updates::Each`].
     pub updates: Updates,
@@ -111,9 +115,9 @@ pub struct Settings {
     /// With `false`, it logs a warning and continues with the oldest remaining record. Default: `true`.
     pub fail_on_data_loss: bool,
     /// Whether the changelogs of windows and keys with a time to live have unlimited retention, and
-    /// the application deletes their expired records. With `false`, or without the ACL Delete on
-    /// them, the broker expires the records by its clock, which can delete the open windows of a
-    /// backfill. Default: `true`.
+    /// the application deletes their expired records. That needs the ACL Delete on them, or they only
+    /// grow. With `false`, the broker expires the records by its clock, which can delete open
+    /// windows. Default: `true`.
     pub trim_changelogs: bool,
     /// The largest record that the application writes, in bytes. An input record whose output is
     /// larger goes to the dead-letter topic. Default: 32 MiB.
@@ -153,6 +157,7 @@ impl Settings {
             memory_bytes: 256 << 20,
             directory: Some(std::env::temp_dir().join("keld-streams")),
             serve_at: None,
+            serve_token: None,
             updates: Updates::default(),
             commit_interval: Duration::from_millis(100),
             backlog_commit_interval: Duration::ZERO,

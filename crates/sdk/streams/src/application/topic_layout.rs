@@ -1,8 +1,9 @@
 //! Maps a topology onto a cluster: topic names, internal topics and task counts.
 
+use super::added_partitions::AddedPartitions;
 use super::manifest::{self, StoreRecord};
 use super::partition_counts::{self, ExistingTopics, await_partitions, partitions};
-use super::{ApplicationError, Settings, reset, topic_configs, trimmed_changelogs};
+use super::{ApplicationError, Settings, reset, topic_configs};
 use crate::store::Kind;
 use crate::task_state::StoreId;
 use crate::topology_graph::{Log, Plan, Subtopology, Topic};
@@ -74,6 +75,7 @@ pub(super) struct Layout {
     /// Whether added partitions can corrupt a result before the periodic check finds them: keys
     /// reach the wrong task, or windows close without the new partitions' records.
     pub(super) is_sensitive_to_growth: bool,
+    pub(super) added_partitions: AddedPartitions,
     /// How to start this application over, for error messages.
     pub(super) reset_advice: String,
     /// The partition count of each global table's topic.
@@ -86,7 +88,7 @@ impl Layout {
     /// Validates the input topics and creates the missing internal and output topics.
     pub(super) async fn prepare(
         client: Client,
-        plan: Arc<Plan>,
+        mut plan: Plan,
         settings: &Settings,
     ) -> Result<Self, ApplicationError> {
         let application = &*settings.application;
@@ -160,10 +162,20 @@ impl Layout {
         let dead_letters = TopicName::new(dead_letters);
         let globals = global.iter().filter_map(|it| Some((name(it), partitions(it)?))).collect();
         let mut inputs = all.iter().filter(|topic| matches!(topic, Topic::External(_)));
-        let is_sensitive_to_growth =
-            plan.idle_timeout_ms.is_some() || inputs.any(|topic| plan.is_keyed(topic));
+        let has_keyed_input = inputs.any(|topic| plan.is_keyed(topic));
+        let writer_tasks = |topic: &Topic| -> i32 {
+            let writers = subtopologies.iter().filter(|it| it.part.repartitions_to(topic, &plan));
+            writers.map(|writer| writer.partitions).sum()
+        };
+        if all.iter().any(|topic| writer_tasks(topic) > 1) {
+            plan.limit_stream_time();
+        }
+
+        let is_sensitive_to_growth = plan.idle_timeout_ms.is_some() || has_keyed_input;
+        let added_partitions = AddedPartitions::read(&client, application, existing.counts).await?;
         let mut layout = Self {
-            plan,
+            plan: Arc::new(plan),
+            added_partitions,
             subtopologies,
             sinks,
             logs,
@@ -180,8 +192,9 @@ impl Layout {
             .iter()
             .map(|place| layout.internal_topics(place, settings))
             .collect();
-        let expiring = layout.wall_clock_retentions().into_keys().collect();
-        layout.trimmed = trimmed_changelogs::choose(&client, settings, expiring).await?;
+        if settings.trim_changelogs {
+            layout.trimmed = layout.wall_clock_retentions().into_keys().collect();
+        }
 
         // This comes before any topic is created, so that a refused start changes nothing.
         let stores = layout.store_records(&known);

@@ -10,18 +10,21 @@
 mod awaited_writers;
 mod changelog_trim;
 mod commit;
+mod committed_metadata;
 mod idle;
 mod input_order;
 mod input_partitions;
 mod late_inputs;
 mod membership;
 mod partitioner_check;
+mod retention_markers;
 mod rewinds;
 mod upstream_wait;
 mod watermarks;
 
 use super::idleness::IDLE_AFTER;
 use super::instance_state::{Process, StateQuery};
+use super::offset_metadata::OffsetMetadata;
 use super::restore::{Restored, Restorer};
 use super::topic_layout::TaskId;
 use super::{ApplicationError, Event, Guarantee, pattern_inputs, resume_check};
@@ -38,9 +41,9 @@ use keld_client::{
 };
 use keld_env::Monotonic;
 use keld_transport::timer;
-use keld_types::{ErrorCode, GroupId, Offset, TopicId, TopicName, TopicPartition, TransactionalId};
+use keld_types::{ErrorCode, Offset, TopicId, TopicName, TopicPartition, TransactionalId};
 use membership::Membership;
-use partitioner_check::PartitionerCheck;
+use partitioner_check::{KeySample, PartitionerCheck};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -158,6 +161,8 @@ struct ActiveTask {
     logs: BTreeMap<StoreId, ([u8; 16], Offset)>,
     /// `None` unless the topology uses watermarks.
     watermark: Option<TaskWatermark>,
+    /// The committed metadata of the input partitions that have an offset.
+    metadata: BTreeMap<TopicPartition, OffsetMetadata>,
 }
 
 #[derive(Debug)]
@@ -224,6 +229,7 @@ pub(super) struct Worker {
     writers: AwaitedWriters,
     /// The partitions for which this worker has committed a receipt, with the topic ID in it.
     receipts: BTreeMap<TopicPartition, TopicId>,
+    key_samples: BTreeMap<TopicName, KeySample>,
 }
 
 impl Worker {
@@ -331,7 +337,12 @@ impl Worker {
         Ok(Self {
             process: Arc::clone(process),
             thread,
-            transaction: Transaction::new(producer, immediate, client.clone()),
+            transaction: Transaction::new(
+                producer,
+                immediate,
+                client.clone(),
+                &settings.application,
+            ),
             client,
             consumer,
             membership,
@@ -353,6 +364,7 @@ impl Worker {
             upstream_waits: BTreeMap::new(),
             writers: AwaitedWriters::default(),
             receipts: BTreeMap::new(),
+            key_samples: BTreeMap::new(),
         })
     }
 
@@ -430,6 +442,7 @@ impl Worker {
         let records = self.enqueue_records(records);
         self.apply_assignment(&records).await?;
         self.enqueue_records(records);
+        self.compare_partitioners().await?;
         self.apply_backpressure()?;
         if self.tasks.values().any(|work| matches!(work.phase, Phase::Restoring(_))) {
             self.note_work();
@@ -551,22 +564,28 @@ impl Worker {
             let readers = self.process.layout.plan.readers_of(&topic);
             let partitioner = PartitionerCheck::new(&self.process.layout, at, &topic);
             let writers = upstream_wait::writers(&self.process.layout, at.place, &topic);
+            let is_joined_table =
+                self.process.layout.plan.time_limits.table_topics.contains(&topic);
             let mut input = Input::new((topic, partition), readers, start, partitioner);
             input.awaits_upstream = !writers.is_empty();
+            input.is_joined_table = is_joined_table && input.awaits_upstream;
             inputs.add(input);
         }
         let partitions: Vec<TopicPartition> = inputs.partitions().cloned().collect();
         self.consumer.pause(&partitions)?;
-        let mut watermark = TaskWatermark::new(&self.process, at);
-        if let Some(watermark) = &mut watermark {
-            let group = GroupId::new(&*self.process.settings.application);
-            watermark.load(&self.client, &group, &partitions).await?;
-        }
+        // The positions are known, so no open transaction can change the metadata.
+        let group = &self.process.settings.application;
+        let metadata = OffsetMetadata::read(&self.client, group, Some(&partitions[..])).await?;
+        self.process.set_total_counts(at, OffsetMetadata::total(metadata.values()));
+        let watermark = TaskWatermark::new(&self.process, at, &metadata);
+        let mut unread = partitions;
+        unread.retain(|partition| !metadata.contains_key(partition));
 
         let (mut done, restored) = oneshot::channel();
         let (client, process) = (self.client.clone(), Arc::clone(&self.process));
         let copying = self.standbys.remove(&at);
         let restore = async move {
+            upstream_wait::await_older_partitions(&client, &process, &unread).await?;
             let copy = match copying {
                 // If the standby has already ended, start a new restore.
                 Some(Standby { wanted, ended }) => match wanted.send(()) {
@@ -592,7 +611,8 @@ impl Worker {
         };
         self.process.env.spawn.spawn("streams restore", Box::pin(task));
         let phase = Phase::Restoring(restored);
-        self.tasks.insert(at, ActiveTask { inputs, phase, logs: BTreeMap::new(), watermark });
+        let logs = BTreeMap::new();
+        self.tasks.insert(at, ActiveTask { inputs, phase, logs, watermark, metadata });
         Ok(())
     }
 
@@ -632,6 +652,7 @@ impl Worker {
             };
             let partitions: Vec<TopicPartition> = work.inputs.partitions().cloned().collect();
             self.consumer.resume(&partitions)?;
+            task.load_time_limit(work.metadata.values().filter_map(|it| it.time_limit).max());
             task.load_watermarks()?;
             work.logs = logs;
             work.phase = Phase::Running(Box::new(task), Counts::default());
@@ -653,6 +674,9 @@ impl Worker {
             let stores = &self.process.layout.subtopologies[id.place].part.stores;
             let Phase::Running(task, _) = &mut work.phase else { continue };
             work.inputs.see(|partition| positions.get(partition).map(|it| it.offset));
+            if let Some(state) = &work.watermark {
+                work.inputs.see_watermarks(state.tracker());
+            }
             loop {
                 if let Some(state) = work.watermark.as_mut().filter(|_| closes_slices)
                     && let Some(record) = work.inputs.next_watermark()
@@ -672,7 +696,11 @@ impl Worker {
                 let next = work.inputs.next();
                 let is_last = next.is_none();
                 if let Some((readers, mut source)) = next
-                    && work.watermark.as_mut().is_none_or(|it| it.observe(task, &source, wall_ms))
+                    && match &mut work.watermark {
+                        Some(state) => state.observe(task, &source, wall_ms),
+                        // Another version of the topology may have written watermarks.
+                        None => source.key.is_some() || source.watermark().is_none(),
+                    }
                 {
                     let plan = &self.process.layout.plan;
                     let saving = plan.late_inputs.as_ref().zip(work.watermark.as_ref());

@@ -101,6 +101,7 @@ impl<'t, K: Data, V: Data> Stream<'t, K, V> {
         let node = self.topology.step(&format!("join {name}"), &[stream.node, table.node]);
         let outlet: Arc<Downstream<OperatorFn<K, O>>> = Downstream::of(node.0);
         let (out, view) = (Arc::clone(&outlet), table.view());
+        self.topology.plan().time_limits.joined_tables.push(table.node);
         stream.attach(move |state, Record { key, value, timestamp }| {
             let row = view(state, key)?;
             match make(key, value, row.as_ref().map(|(_, row)| row)) {
@@ -144,6 +145,10 @@ fn pair<'t, K: Data, A: Data, B: Data, O: 'static>(
         make: Box::new(make),
         out: Arc::clone(&outlet),
     });
+    for store in join.stores {
+        let join = Arc::clone(&join);
+        topology.on_time_limit(store, move |state, _, now| join.emit_unmatched(state, now));
+    }
     let both = Arc::clone(&join);
     left.attach(move |state, record| {
         let made = |state: &State, other: Option<&[u8]>| {
@@ -204,7 +209,7 @@ impl<K: Data, A: Data, B: Data, O: 'static> Join<K, A, B, O> {
         // After a restore, each store knows only the timestamps of its own side.
         let [left, right] = self.stores.map(|store| state.store_mut(store).see(timestamp).1);
         let now = left.max(right);
-        if timestamp == now {
+        if timestamp >= now {
             self.emit_unmatched(state, now)?;
         }
         let (from, to) = (timestamp - self.reach[other], timestamp + self.reach[side]);

@@ -96,6 +96,25 @@ impl<'t, K: Data, V: Data> Table<'t, K, V> {
             "the buffer of `{name}` has more than {keys_max} open windows: raise its bound, or \
              shorten the grace period"
         );
+        let emit = move |state: &mut State, (key, entry): (Raw, Entry)| -> OperatorResult {
+            state.store_mut(store).remove(&key);
+            let (timestamp, held): BufferedChange<V> = state.read(store, &entry.value)?;
+            // No tombstone is needed for a window that was never emitted.
+            if !is_final || held.new.is_some() {
+                let change = Change { old: held.old.as_ref(), new: held.new.as_ref(), timestamp };
+                let key: K = state.read(store, &key)?;
+                out.send(state, &key, change)?;
+            }
+            Ok(())
+        };
+        // An update that is only delayed may leave early, so it needs no limit.
+        if is_final {
+            let emit = emit.clone();
+            self.topology.on_time_limit(store, move |state, _, now| {
+                let due = state.store_mut(store).between(i64::MIN, now - wait);
+                due.into_iter().try_for_each(|due| emit(state, due))
+            });
+        }
         self.attach(move |state, key, change| {
             let came = change.timestamp;
             let (_, now) = state.store_mut(store).see(came);
@@ -107,18 +126,6 @@ impl<'t, K: Data, V: Data> Table<'t, K, V> {
             let held: BufferedChange<V> = (came, Delta { old, new: change.new.cloned() });
             state.put(store, &at, since, &held)?;
 
-            let emit = |state: &mut State, (key, entry): (Raw, Entry)| -> OperatorResult {
-                state.store_mut(store).remove(&key);
-                let (timestamp, held): BufferedChange<V> = state.read(store, &entry.value)?;
-                // No tombstone is needed for a window that was never emitted.
-                if !is_final || held.new.is_some() {
-                    let change =
-                        Change { old: held.old.as_ref(), new: held.new.as_ref(), timestamp };
-                    let key: K = state.read(store, &key)?;
-                    out.send(state, &key, change)?;
-                }
-                Ok(())
-            };
             for due in state.store_mut(store).between(i64::MIN, now - wait) {
                 emit(state, due)?;
             }

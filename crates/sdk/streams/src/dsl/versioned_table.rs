@@ -37,6 +37,7 @@ impl<'t, K: Data, V: Data> Stream<'t, K, Option<V>> {
         let node = self.topology.step(&format!("versioned table {name}"), &[rows.node]);
         let options = StoreOptions::new(Kind::Keys { kept: None });
         let store = self.topology.store::<K, Versions<V>>(name, options, node);
+        self.topology.on_time_limit(store, |_, _, _| Ok(()));
 
         rows.attach(move |state, Record { key, value, timestamp }| {
             let (_, now) = state.store_mut(store).see(timestamp);
@@ -77,6 +78,7 @@ impl<'t, K: Data, V: Data> Stream<'t, K, V> {
         let outlet: Arc<Downstream<OperatorFn<K, O>>> = Downstream::of(node.0);
         let out = Arc::clone(&outlet);
         let store = table.store;
+        self.topology.plan().time_limits.joined_tables.push(table.node);
 
         stream.attach(move |state, Record { key, value, timestamp }| {
             let stored_key = state.raw(key)?;

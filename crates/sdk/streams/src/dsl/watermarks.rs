@@ -3,9 +3,7 @@
 
 use super::Topology;
 use crate::store::{Kind, StoreOptions};
-use crate::topology_graph::{
-    AwaitWriter, LateInputs, NodeId, Plan, StorePlan, Subtopology, Topic, Types,
-};
+use crate::topology_graph::{AwaitWriter, LateInputs, NodeId, Plan, StorePlan, Topic, Types};
 use crate::window::millis;
 use futures_util::FutureExt as _;
 use keld_types::TopicName;
@@ -114,7 +112,7 @@ fn problems(plan: &Plan, idle_timeout_ms: i64) -> Vec<String> {
             ));
         }
     }
-    if has_cycle(plan) {
+    if !plan.parts_behind_cycles().is_empty() {
         problems.push(
             "watermarks cannot advance, because a repartition topic leads back to the subtopology \
              that writes it: repartition both inputs of the merge or join"
@@ -140,17 +138,4 @@ fn upstream_nodes(plan: &Plan, node: NodeId) -> BTreeSet<NodeId> {
         }
     }
     found
-}
-
-/// Whether subtopologies wait for each other's watermarks.
-fn has_cycle(plan: &Plan) -> bool {
-    let mut waiting = plan.parts();
-    let waits = |reader: &Subtopology, writers: &[Subtopology]| {
-        let is_written = |topic| writers.iter().any(|writer| writer.repartitions_to(topic, plan));
-        reader.topics.iter().any(is_written)
-    };
-    while let Some(ready) = waiting.iter().position(|reader| !waits(reader, &waiting)) {
-        waiting.swap_remove(ready);
-    }
-    !waiting.is_empty()
 }

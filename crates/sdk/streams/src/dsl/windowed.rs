@@ -162,6 +162,17 @@ impl<K: Data, A: Data> WindowAggregation<K, A> {
             let close = Arc::new(close);
             let windows = FixedWindowPlan { store, watermark_store: None, close };
             topology.plan().fixed_windows.push(windows);
+        } else if is_final {
+            let out = Arc::clone(&out);
+            topology.on_time_limit(store, move |state, before, now| {
+                emit_final(
+                    state,
+                    store,
+                    &out,
+                    size,
+                    (before - grace - size, now - grace - size - 1),
+                )
+            });
         }
         (table, Self { store, out, is_final, reports_late: true, windows, size, advance, grace })
     }

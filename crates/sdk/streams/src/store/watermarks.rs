@@ -1,24 +1,47 @@
 //! A state store's stream time and watermark, which decide when its windows close.
 
-use super::{Kind, Store, window_of};
+use super::{Counters, Kind, Store, window_of};
 
 impl Store {
     /// Records that the state store's operator has seen a record with the timestamp `time`. Returns
-    /// the largest timestamp seen so far, before and after this call. With a watermark, which
-    /// records do not advance, returns that twice.
+    /// its stream time before and after this call: the largest timestamp so far, up to the limit.
+    /// With a watermark, which records do not advance, returns that twice.
     pub(crate) fn see(&mut self, time: i64) -> (i64, i64) {
         if let Some(watermark) = self.counters.watermark {
             return (watermark, watermark);
         }
         let before = self.counters.seen;
         self.counters.seen = before.max(time);
-        (before, self.counters.seen)
+        (before.min(self.counters.limit), self.counters.seen.min(self.counters.limit))
+    }
+
+    /// The largest timestamp so far, whatever the limit.
+    pub(crate) fn newest_time(&self) -> i64 {
+        self.counters.seen.max(self.counters.latest)
+    }
+
+    pub(crate) fn time_limit(&self) -> i64 {
+        self.counters.limit
+    }
+
+    /// Gives a restored store the limit of its stream time.
+    pub(crate) fn load_time_limit(&mut self, limit: i64) {
+        self.counters.limit = limit;
+        self.counters_before = self.counters;
+    }
+
+    /// Raises the limit, which never decreases. Returns the stream time before and after this call.
+    pub(crate) fn raise_time_limit(&mut self, limit: i64) -> (i64, i64) {
+        let Counters { seen, limit: before, .. } = self.counters;
+        self.counters.limit = before.max(limit);
+        (seen.min(before), seen.min(self.counters.limit))
     }
 
     /// Makes a restored window store follow a watermark. Without a `persisted` one, the store is
     /// new or has followed stream time so far, and continues from there.
     pub(crate) fn load_watermark(&mut self, persisted: Option<i64>) {
-        self.counters.watermark = Some(persisted.unwrap_or(self.counters.seen));
+        let stream_time = self.counters.seen.min(self.counters.limit);
+        self.counters.watermark = Some(persisted.unwrap_or(stream_time));
         self.counters_before = self.counters;
     }
 

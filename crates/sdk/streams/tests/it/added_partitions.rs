@@ -126,3 +126,29 @@ fn state_on_the_input_itself_continues_only_behind_a_new_repartition_topic() {
     let refused = node.application("table", table()).expect_err("a refusal");
     assert!(refused.to_string().contains("divided between 2 partitions"), "{refused}");
 }
+
+#[test]
+fn an_added_partition_waits_for_the_unread_records_of_the_older_ones() {
+    // More than a worker takes from one poll.
+    const BACKLOG: usize = 20_000;
+    let node = StringNode::start(vec![topic("changes", 1), topic("copies", 1)]);
+    let start = || {
+        let topology = Topology::new();
+        topology.stream::<String, String>("changes").to("copies");
+        node.application("copy", topology).expect("it starts")
+    };
+    let application = start();
+    node.produce([keyed("changes", "ann", "old")]);
+    await_read(&application, 1);
+    application.stop().expect("it stops");
+
+    node.produce((0..BACKLOG).map(|_| keyed("changes", "ann", "old".repeat(20))));
+    node.grow("changes", 2);
+    let partition = Some(PartitionIndex::new(1));
+    node.produce([ProducerRecord { partition, ..keyed("changes", "ann", "new") }]);
+    let application = start();
+    let copies = node.records("copies", BACKLOG + 2);
+    let position = copies.iter().position(|it| it.value.as_deref() == Some(b"new"));
+    assert_eq!(position, Some(BACKLOG + 1));
+    application.stop().expect("it stops");
+}

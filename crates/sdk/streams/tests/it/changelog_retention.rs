@@ -76,7 +76,7 @@ fn a_changelog_keeps_the_windows_of_a_backfill_and_loses_the_expired_ones() {
 }
 
 #[test]
-fn the_broker_expires_a_changelog_that_the_application_may_not_trim() {
+fn the_broker_expires_a_changelog_only_if_trimming_is_turned_off() {
     let options = NodeOptions::default()
         .with("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer")
         .with("allow.everyone.if.no.acl.found", "true");
@@ -102,8 +102,7 @@ fn the_broker_expires_a_changelog_that_the_application_may_not_trim() {
         (count == 2).then_some(()).ok_or(count)
     });
 
-    for (id, trim, expected) in
-        [("denied", true, 2 * DAY_MS), ("off", false, 2 * DAY_MS), ("on", true, -1)]
+    for (id, trim, expected) in [("denied", true, -1), ("off", false, 2 * DAY_MS), ("on", true, -1)]
     {
         let settings = node.settings(id).trim_changelogs(trim).build().expect("valid settings");
         Application::start(daily_counts(), settings).expect("it starts").stop().expect("it stops");

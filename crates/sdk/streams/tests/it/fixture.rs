@@ -39,10 +39,14 @@ impl StringNode {
 
     pub(crate) fn on(node: TestNode, topics: Vec<NewTopic>) -> Self {
         let fixture = Self { node, runtime: OsRuntime::start(1, 1).expect("threads") };
-        let created = fixture
+        fixture.create(topics);
+        fixture
+    }
+
+    pub(crate) fn create(&self, topics: Vec<NewTopic>) {
+        let created = self
             .run(|client| async move { Admin::new(client).create_topics(&topics, false).await });
         assert!(created.expect("a response").values().all(Result::is_ok));
-        fixture
     }
 
     /// Runs `work` with a new client, which has no cached metadata.

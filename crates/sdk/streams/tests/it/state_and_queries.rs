@@ -93,8 +93,12 @@ pub(crate) fn get(address: &str, path: &str) -> (String, String) {
 }
 
 fn get_as(host: &str, address: &str, path: &str) -> (String, String) {
+    get_with(&format!("Host: {host}"), address, path)
+}
+
+pub(crate) fn get_with(headers: &str, address: &str, path: &str) -> (String, String) {
     let mut stream = TcpStream::connect(address).expect("it listens");
-    let request = format!("GET {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n");
+    let request = format!("GET {path} HTTP/1.1\r\n{headers}\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).expect("asked");
     let mut answer = String::new();
     stream.read_to_string(&mut answer).expect("text");

@@ -1,6 +1,7 @@
 //! Windows that watermarks close: in a backfill, across restarts and crashes, and without input.
 
 mod processors;
+mod time_limit;
 mod validation;
 
 use crate::fixture::await_read;
@@ -64,6 +65,27 @@ impl Fixture {
         });
     }
 
+    /// Writes `visits` in a transaction. Their partitions are not idle until it has ended.
+    fn open_transaction(&self, topic: &'static str, visits: Vec<Visit>) -> TransactionalProducer {
+        self.run(|client| async move {
+            let mut config = TransactionConfig::new(TransactionalId::new(topic));
+            config.timeout = 5 * MINUTE;
+            let producer =
+                TransactionalProducer::init(&client, ProducerConfig::default(), config).await;
+            let mut producer = producer.expect("a producer");
+            producer.begin().expect("a transaction");
+            for visit in visits {
+                let sent = producer.send(record(topic, visit)).await;
+                sent.expect("accepted").await.expect("written");
+            }
+            producer
+        })
+    }
+
+    fn commit(&self, mut producer: TransactionalProducer) {
+        self.run(|_| async move { producer.commit().await.expect("committed") });
+    }
+
     fn read(&self, topic: &'static str, count: usize) -> Vec<String> {
         self.run(|client| async move { read_all(&client, topic, count).await })
     }
@@ -97,26 +119,27 @@ fn count_visits(topology: &Topology, input: &str, windows: Windows, crash: &Arc<
 }
 
 #[test]
-fn a_partition_that_runs_ahead_makes_records_late_only_without_watermarks() {
+fn a_partition_that_runs_ahead_makes_no_record_late() {
     let fixture = Fixture::start(&[("plain", 2), ("marked", 2)]);
     let (start, minutes) = (start_ms(), Windows::Tumbling { size: MINUTE, grace: Duration::ZERO });
     let visits = |partition| (0..10).map(move |at| (partition, start + at * MINUTE_MS, "a".into()));
-    for (topic, count) in [("plain", 1), ("marked", 2)] {
+    for topic in ["plain", "marked"] {
         let topology = Topology::new();
         count_visits(&topology, topic, minutes, &Arc::default());
         if topic == "marked" {
             topology.use_watermarks(NEVER_IDLE);
         }
+        let slow = fixture.open_transaction(topic, visits(1).collect());
+        fixture.produce(topic, visits(0).collect());
         let application = fixture.application(topic, topology, Updates::Each);
-        for partition in 0..2 {
-            fixture.produce(topic, visits(partition).collect());
-            // Each record is read twice: from the input and from the repartition topic.
-            await_read(&application, 20 * (partition as u64 + 1));
-        }
+        // Each record is read twice: from the input and from the repartition topic.
+        await_read(&application, 20);
+        fixture.commit(slow);
+
         let output = if topic == "marked" { "marked-counts" } else { "plain-counts" };
-        let expected = (0..9).map(|at| format!("a {} Some({count})", start + at * MINUTE_MS));
+        let expected = (0..9).map(|at| format!("a {} Some(2)", start + at * MINUTE_MS));
         assert_eq!(fixture.read(output, 9), expected.collect::<Vec<_>>(), "{topic}");
-        assert_eq!(application.counts().late, if topic == "marked" { 0 } else { 9 });
+        assert_eq!(application.counts().late, 0);
         application.stop().expect("it stops");
     }
 
@@ -136,7 +159,7 @@ fn a_partition_that_runs_ahead_makes_records_late_only_without_watermarks() {
     // An application that turns watermarks on does not emit its closed windows again.
     fixture.produce("plain", (0..2).map(|at| (at, start + 10 * MINUTE_MS, "a".into())).collect());
     let application = restart_with_watermarks("plain");
-    let line = |at| format!("a {} Some({})", start + at * MINUTE_MS, if at < 9 { 1 } else { 2 });
+    let line = |at| format!("a {} Some(2)", start + at * MINUTE_MS);
     assert_eq!(fixture.read("plain-counts", 10), (0..10).map(line).collect::<Vec<_>>());
     application.stop().expect("it stops");
 }
@@ -206,17 +229,7 @@ fn windows_close_without_input_but_wait_for_an_open_transaction() {
     let (start, minutes) = (start_ms(), Windows::Tumbling { size: MINUTE, grace: Duration::ZERO });
     fixture.produce("quiet", vec![(0, start, "a".into()), (1, start + 1, "a".into())]);
     fixture.produce("blocked", vec![(0, start, "b".into())]);
-    let mut producer = fixture.run(|client| async move {
-        let mut config = TransactionConfig::new(TransactionalId::new("open"));
-        config.timeout = 5 * MINUTE;
-        let producer =
-            TransactionalProducer::init(&client, ProducerConfig::default(), config).await;
-        let mut producer = producer.expect("a producer");
-        producer.begin().expect("a transaction");
-        let sent = producer.send(record("blocked", (0, start + 1, "b".into()))).await;
-        sent.expect("accepted").await.expect("written");
-        producer
-    });
+    let producer = fixture.open_transaction("blocked", vec![(0, start + 1, "b".into())]);
     let topology = Topology::new();
     for input in ["blocked", "quiet"] {
         count_visits(&topology, input, minutes, &Arc::default());
@@ -225,7 +238,7 @@ fn windows_close_without_input_but_wait_for_an_open_transaction() {
     let application = fixture.application("idle", topology, Updates::Each);
 
     assert_eq!(fixture.read("quiet-counts", 1), [format!("a {start} Some(2)")]);
-    fixture.run(|_| async move { producer.commit().await.expect("committed") });
+    fixture.commit(producer);
     assert_eq!(fixture.read("blocked-counts", 1), [format!("b {start} Some(2)")]);
     assert_eq!(application.counts().late, 0);
     application.stop().expect("it stops");

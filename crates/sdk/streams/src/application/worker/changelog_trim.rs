@@ -44,7 +44,7 @@ impl Worker {
         let admin = Admin::new(self.client.clone());
         let task = async move {
             if let Err(error) = trim(admin, cutoffs).await {
-                tracing::warn!(%error, "a changelog topic keeps its expired records");
+                tracing::warn!(%error, "a changelog keeps its expired records; trimming it needs the ACL Delete");
             }
         };
         self.process.env.spawn.spawn("streams trim", Box::pin(task));

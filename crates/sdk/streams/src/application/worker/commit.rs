@@ -1,10 +1,11 @@
 //! A worker's commit path: transactions, changelog writes, rollback and disk snapshots.
 
+use super::retention_markers::RetentionMarkers;
 use super::{PURGE_INTERVAL, Phase, SAVE_INTERVAL, Worker, WorkerError, upstream_wait};
 use crate::application::instance_state::ThreadMetrics;
 use crate::application::partition_counts::partitions;
 use crate::application::topic_layout::{Layout, TaskId};
-use crate::application::{ApplicationError, offset_metadata, resume_check};
+use crate::application::{ApplicationError, resume_check};
 use crate::serdes::FieldBuffer;
 use crate::store::AfterSave;
 use crate::task_state::{Destination, OutputRecord, Partitioning};
@@ -12,8 +13,7 @@ use crate::topology_graph::Topic;
 use crate::watermark::WatermarkRecord;
 use futures_util::FutureExt as _;
 use keld_client::{
-    Admin, Client, Delivery, OffsetAndMetadata, Producer, ProducerRecord, TransactionError,
-    TransactionalProducer,
+    Admin, Client, Delivery, Producer, ProducerRecord, TransactionError, TransactionalProducer,
 };
 use keld_transport::timer;
 use keld_types::{ErrorCode, Offset, PartitionIndex, TopicId, TopicName, TopicPartition};
@@ -30,6 +30,7 @@ pub(super) struct Transaction {
     pub(super) immediate: Option<Producer>,
     /// The records of `immediate` that must be acknowledged before the next commit.
     unacknowledged: Vec<Delivery>,
+    markers: RetentionMarkers,
     client: Client,
     is_open: bool,
 }
@@ -39,13 +40,16 @@ impl Transaction {
         producer: TransactionalProducer,
         immediate: Option<Producer>,
         client: Client,
+        application: &str,
     ) -> Self {
-        Self { producer, immediate, unacknowledged: Vec::new(), client, is_open: false }
+        let markers = RetentionMarkers::new(client.clone(), application);
+        Self { producer, immediate, unacknowledged: Vec::new(), markers, client, is_open: false }
     }
 
     pub(super) fn begin(&mut self) -> Result<(), WorkerError> {
         if !std::mem::replace(&mut self.is_open, true) {
             self.producer.begin()?;
+            self.markers.read_clock();
         }
         Ok(())
     }
@@ -82,10 +86,14 @@ impl Transaction {
                 None
             };
 
-            let timestamp = Some(timestamp);
-            let record = ProducerRecord { topic, partition, timestamp, key, value, headers };
             let is_internal = matches!(destination, Destination::Sink(sink)
                 if matches!(layout.plan.sinks[sink.0].0, Topic::Repartition(_)));
+            if !is_internal && self.markers.is_needed(&topic, timestamp) {
+                Box::pin(self.markers.write(&topic)).await?;
+            }
+
+            let timestamp = Some(timestamp);
+            let record = ProducerRecord { topic, partition, timestamp, key, value, headers };
             match &self.immediate {
                 Some(immediate) if !is_internal => {
                     self.unacknowledged.push(immediate.send(record).await?);
@@ -202,21 +210,7 @@ impl Worker {
         for delivery in std::mem::take(&mut self.transaction.unacknowledged) {
             delivery.await?;
         }
-        let endpoint = endpoint.unwrap_or_default();
-        let mut committed = BTreeMap::new();
-        for work in self.tasks.values() {
-            for partition in work.inputs.partitions() {
-                let Some(&offset) = offsets.get(partition) else { continue };
-                let values =
-                    work.watermark.as_ref().map(|it| it.tracker().values(&partition.topic));
-                let metadata = offset_metadata::encode(&endpoint, &values.unwrap_or_default());
-                let leader_epoch = self.consumer.leader_epoch_before(partition, offset);
-                committed.insert(
-                    partition.clone(),
-                    OffsetAndMetadata { offset, leader_epoch, metadata },
-                );
-            }
-        }
+        let committed = self.with_metadata(&offsets);
         let place = self.place()?;
         let (checked, sent) = tokio::join!(
             check_partition_counts(&self.client, &self.process.layout),
@@ -227,6 +221,7 @@ impl Worker {
         self.end(true).await?;
         self.aborts = 0;
         self.receipts.extend(receipts);
+        self.note_committed(&committed);
         for (at, delivery) in logged {
             let (task, store) = at;
             let log = self.tasks.get_mut(&task).and_then(|work| work.logs.get_mut(&store));
@@ -351,8 +346,9 @@ impl Worker {
             for (partition, offset) in work.inputs.roll_back() {
                 self.consumer.seek(&partition, offset)?;
             }
-            if let Phase::Running(task, _) = &mut work.phase {
+            if let Phase::Running(task, counted) = &mut work.phase {
                 task.roll_back();
+                task.state_mut().counts = *counted;
             }
             if let Some(watermark) = &mut work.watermark {
                 watermark.roll_back(self.process.env.clock.wall_ms());

@@ -47,7 +47,8 @@ impl Worker {
                 continue;
             };
             let tracker = state.tracker();
-            let goals = [task.watermark_to_close(1), tracker.backfill_end_ms()];
+            let goals =
+                [task.watermark_to_close(1), task.time_beyond_limit(), tracker.backfill_end_ms()];
             needs.goal_ms = goals.into_iter().flatten().fold(needs.goal_ms, i64::min);
             needs.quiet_since_ms = tracker.quiet_since_ms().min(needs.quiet_since_ms);
             needs.tasks += 1;

@@ -3,7 +3,7 @@
 use super::partitioner_check::PartitionerCheck;
 use crate::task_state::Source;
 use crate::topology_graph::Topic;
-use crate::watermark::WatermarkRecord;
+use crate::watermark::{UNKNOWN, WatermarkRecord, WatermarkTracker};
 use keld_client::ConsumerRecord;
 use keld_types::{Offset, TopicName, TopicPartition};
 use std::collections::{BTreeMap, VecDeque};
@@ -44,6 +44,13 @@ pub(super) struct Input {
     /// By the index of another input: the records below this offset were written before the last
     /// wait for that input's writers.
     awaited_below: Vec<Offset>,
+    /// Whether this repartition topic interleaves the rows of a table that another input looks up.
+    pub(super) is_joined_table: bool,
+    /// For such a table, the timestamp and offset of each queued row that no earlier row follows. The
+    /// first is the earliest in the queue.
+    earliest_rows: VecDeque<(i64, Offset)>,
+    /// For such a table, the lowest watermark of its writers.
+    watermark: i64,
     is_paused: bool,
     /// Whether the group may still have an offset from before a rewind.
     is_rewound: bool,
@@ -71,18 +78,52 @@ impl Input {
             awaits_upstream: false,
             upstream_end: Offset::ZERO,
             awaited_below: Vec::new(),
+            is_joined_table: false,
+            earliest_rows: VecDeque::new(),
+            watermark: UNKNOWN,
             is_paused: false,
             is_rewound: false,
         }
     }
 
     pub(super) fn extend(&mut self, records: impl Iterator<Item = ConsumerRecord>) {
+        let known = self.queue.len();
         self.queue.extend(records);
+        self.index_rows(known);
+    }
+
+    /// Adds the queued records from the index `first` on to `earliest_rows`.
+    fn index_rows(&mut self, first: usize) {
+        if !self.is_joined_table {
+            return;
+        }
+        for row in self.queue.range(first..).filter(|record| watermark_of(record).is_none()) {
+            while self.earliest_rows.pop_back_if(|(time, _)| *time >= row.timestamp).is_some() {}
+            self.earliest_rows.push_back((row.timestamp, row.offset));
+        }
+    }
+
+    /// Whether the consumer may have paused this partition.
+    fn is_full(&self) -> bool {
+        self.queue.len() > WAITING_MAX / 2
+    }
+
+    /// Whether a record that is not queued yet can be earlier than all that are.
+    fn may_get_earlier(&self) -> bool {
+        self.queue.is_empty() || self.is_joined_table && !self.is_full()
+    }
+
+    /// Whether a row from before `time` is, or can be, behind the first queued record.
+    fn hides_row_before(&self, time: i64) -> bool {
+        self.earliest_rows.front().is_some_and(|(earliest, _)| *earliest < time)
+            || self.is_joined_table && self.is_full() && self.watermark < time
     }
 
     /// Forgets the records from `offset` on, which the partition no longer has.
     pub(super) fn rewind(&mut self, offset: Offset) {
         self.queue.retain(|record| record.offset < offset);
+        self.earliest_rows.clear();
+        self.index_rows(0);
         for known in [&mut self.next, &mut self.committed, &mut self.until, &mut self.ordered_below]
         {
             *known = offset.min(*known);
@@ -107,6 +148,10 @@ impl Input {
             None => position.unwrap_or(self.next).max(self.next),
         }
     }
+}
+
+fn watermark_of(record: &ConsumerRecord) -> Option<WatermarkRecord> {
+    WatermarkRecord::parse((record.key.as_ref(), record.value.as_ref()), &record.headers)
 }
 
 /// The next step of a task.
@@ -137,6 +182,10 @@ impl Inputs {
         self.all.iter_mut().find(|input| input.partition == *partition)
     }
 
+    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Input> {
+        self.all.iter_mut()
+    }
+
     pub(super) fn partitions(&self) -> impl Iterator<Item = &TopicPartition> {
         self.all.iter().map(|input| &input.partition)
     }
@@ -151,6 +200,13 @@ impl Inputs {
         for input in &mut self.all {
             let end = input.until.max(input.upstream_end);
             input.is_behind = position(&input.partition).unwrap_or(input.next) < end;
+        }
+    }
+
+    pub(super) fn see_watermarks(&mut self, tracker: &WatermarkTracker) {
+        for input in self.all.iter_mut().filter(|input| input.is_joined_table) {
+            let writers = tracker.values(&input.partition.topic);
+            input.watermark = writers.into_iter().min().unwrap_or(UNKNOWN);
         }
     }
 
@@ -189,26 +245,35 @@ impl Inputs {
     fn choose(&self) -> Choice {
         let heads = self.all.iter().enumerate();
         let heads = heads.filter_map(|(index, input)| Some((index, input.queue.front()?)));
-        let Some((index, first)) = heads.min_by_key(|(_, first)| first.timestamp) else {
+        // A watermark concerns only its own input, so it waits for no other.
+        let time =
+            |first: &ConsumerRecord| watermark_of(first).is_none().then_some(first.timestamp);
+        let Some((index, first)) = heads.min_by_key(|(_, first)| time(first)) else {
             return Choice::Wait;
         };
-
-        let mut empty = self.all.iter().filter(|input| input.queue.is_empty()).peekable();
-        if empty.peek().is_none() {
-            Choice::Input(index)
-        } else if empty.any(|input| input.is_behind) {
-            Choice::Wait
-        } else if first.offset >= self.all[index].ordered_below {
-            Choice::NeedsEnds
-        } else {
-            let awaited_below = &self.all[index].awaited_below;
-            let unawaited = self.all.iter().enumerate().position(|(other, input)| {
-                input.awaits_upstream
-                    && input.queue.is_empty()
-                    && awaited_below.get(other).is_none_or(|below| first.offset >= *below)
-            });
-            unawaited.map_or(Choice::Input(index), Choice::NeedsUpstream)
+        if time(first).is_none() {
+            return Choice::Input(index);
         }
+
+        let chosen = &self.all[index];
+        let others = || self.all.iter().enumerate().filter(|(other, _)| *other != index);
+        let open = || others().filter(|(_, input)| input.may_get_earlier());
+        if open().any(|(_, input)| input.is_behind) {
+            return Choice::Wait;
+        }
+        if open().next().is_some() && first.offset >= chosen.ordered_below {
+            return Choice::NeedsEnds;
+        }
+        let unawaited = open().find(|(other, input)| {
+            input.awaits_upstream
+                && chosen.awaited_below.get(*other).is_none_or(|below| first.offset >= *below)
+        });
+        if let Some((other, _)) = unawaited {
+            return Choice::NeedsUpstream(other);
+        }
+
+        let hiding = others().find(|(_, input)| input.hides_row_before(first.timestamp));
+        Choice::Input(hiding.map_or(index, |(other, _)| other))
     }
 
     #[inline]
@@ -220,8 +285,7 @@ impl Inputs {
     /// The record that [`next`](Self::next) would return, with its topic, if it is a watermark.
     pub(super) fn next_watermark(&self) -> Option<(&TopicName, WatermarkRecord)> {
         let record = self.all[self.next_index()?].queue.front()?;
-        let fields = (record.key.as_ref(), record.value.as_ref());
-        Some((&record.partition.topic, WatermarkRecord::parse(fields, &record.headers)?))
+        Some((&record.partition.topic, watermark_of(record)?))
     }
 
     /// Returns the task's queued input record with the earliest timestamp, with the indexes of the
@@ -233,6 +297,7 @@ impl Inputs {
         let input = &mut self.all[index];
         let record = input.queue.pop_front()?;
         input.next = record.offset + 1;
+        input.earliest_rows.pop_front_if(|(_, offset)| *offset == record.offset);
         let source = Source {
             topic: record.partition.topic,
             partition: record.partition.partition.get(),
@@ -251,7 +316,7 @@ impl Inputs {
         let (mut paused, mut resumed) = (Vec::new(), Vec::new());
         for input in &mut self.all {
             let is_long = match input.is_paused {
-                true => input.queue.len() > WAITING_MAX / 2,
+                true => input.is_full(),
                 false => input.queue.len() > WAITING_MAX,
             };
             if is_long != std::mem::replace(&mut input.is_paused, is_long) {
@@ -303,6 +368,7 @@ impl Inputs {
     pub(super) fn roll_back(&mut self) -> Vec<(TopicPartition, Offset)> {
         let back = self.all.iter_mut().map(|input| {
             input.queue.clear();
+            input.earliest_rows.clear();
             input.next = input.committed;
             (input.partition.clone(), input.committed)
         });

@@ -7,6 +7,7 @@
 
 use super::Worker;
 use super::input_order::PendingEnds;
+use crate::application::instance_state::Process;
 use crate::application::topic_layout::Layout;
 use crate::topology_graph::Topic;
 use keld_client::{Admin, ApiResult, Client, ClientError, GroupOffset, OffsetSpec};
@@ -48,6 +49,24 @@ pub(super) fn writers(layout: &Layout, reader: usize, topic: &Topic) -> Vec<usiz
 pub(super) fn needs_all_offsets(layout: &Layout) -> bool {
     let joins = layout.subtopologies.iter().filter(|reader| reader.topics.len() > 1);
     joins.flat_map(|reader| &reader.part.topics).any(|it| matches!(it, Topic::Repartition(_)))
+        || !layout.added_partitions.is_empty()
+}
+
+/// If one of a task's `unread` partitions was added to its topic, waits until the group has committed
+/// the older ones up to their current ends. A task waits only for lower partitions, so none deadlock.
+pub(super) async fn await_older_partitions(
+    client: &Client,
+    process: &Process,
+    unread: &[TopicPartition],
+) -> Result<(), ClientError> {
+    for partition in unread {
+        if let Some(count) = process.layout.added_partitions.count_before(partition) {
+            let name = partition.topic.clone();
+            let older = (Topic::External(name.to_string()), name, count);
+            UpstreamWait::new(client.clone(), process).await_committed(&older).await?;
+        }
+    }
+    Ok(())
 }
 
 impl Worker {
@@ -89,12 +108,7 @@ impl Worker {
         let process = Arc::clone(&self.process);
         let (mut sender, ends) = oneshot::channel();
         let wait = async move {
-            let settings = &process.settings;
-            let wait = UpstreamWait {
-                client,
-                group: GroupId::new(&*settings.application),
-                pause: (settings.commit_interval / 4).clamp(PAUSE_MIN, PAUSE_MAX),
-            };
+            let wait = UpstreamWait::new(client, &process);
             let result = tokio::select! {
                 biased;
                 // The worker has stopped.
@@ -122,6 +136,11 @@ struct UpstreamWait {
 }
 
 impl UpstreamWait {
+    fn new(client: Client, process: &Process) -> Self {
+        let pause = (process.settings.commit_interval / 4).clamp(PAUSE_MIN, PAUSE_MAX);
+        Self { client, group: GroupId::new(&*process.settings.application), pause }
+    }
+
     /// Waits for the writers of the repartition topic `name`, and then returns its end offsets.
     async fn run(
         &self,

@@ -4,15 +4,15 @@
 use super::late_inputs::InputCopy;
 use super::{Phase, Worker, WorkerError};
 use crate::application::instance_state::Process;
-use crate::application::offset_metadata;
+use crate::application::offset_metadata::OffsetMetadata;
 use crate::application::topic_layout::{Layout, TaskId};
 use crate::task::Task;
 use crate::task_state::{Source, StateError, StoreId};
 use crate::topology_graph::{LateInputs, Topic};
 use crate::watermark::{UNKNOWN, UpstreamTask, WatermarkRecord, WatermarkTracker};
-use keld_client::{Admin, Client, ClientError, OffsetSpec, ProducerRecord};
+use keld_client::{Admin, OffsetSpec, ProducerRecord};
 use keld_env::Monotonic;
-use keld_types::{GroupId, IsolationLevel, Offset, PartitionIndex, TopicName, TopicPartition};
+use keld_types::{IsolationLevel, Offset, PartitionIndex, TopicName, TopicPartition};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -58,8 +58,12 @@ pub(super) enum EndOffsetLookup {
 }
 
 impl TaskWatermark {
-    /// Returns `None` unless the topology uses watermarks.
-    pub(super) fn new(process: &Process, task: TaskId) -> Option<Self> {
+    /// Continues from the committed `metadata`. Returns `None` unless the topology uses watermarks.
+    pub(super) fn new(
+        process: &Process,
+        task: TaskId,
+        metadata: &BTreeMap<TopicPartition, OffsetMetadata>,
+    ) -> Option<Self> {
         let (layout, clock) = (&process.layout, &process.env.clock);
         let mut tracker = WatermarkTracker::new(layout.plan.idle_timeout_ms?);
         for (topic, input) in layout.subtopologies[task.place].inputs(task.partition) {
@@ -78,34 +82,16 @@ impl TaskWatermark {
                 }
             }
         }
-        let committed = tracker.clone();
+        for (partition, committed) in metadata {
+            tracker.load(&partition.topic, &committed.watermarks);
+        }
         Some(Self {
-            tracker,
-            committed,
+            committed: tracker.clone(),
             previous: UNKNOWN,
-            published: UNKNOWN,
+            published: tracker.watermark(),
+            tracker,
             repeat_at: clock.monotonic(),
         })
-    }
-
-    /// Continues from the watermarks that the task's last owner committed. Call once the positions
-    /// in `partitions` are known, so that no open transaction can change them.
-    pub(super) async fn load(
-        &mut self,
-        client: &Client,
-        group: &GroupId,
-        partitions: &[TopicPartition],
-    ) -> Result<(), ClientError> {
-        let admin = Admin::new(client.clone());
-        for (partition, offset) in admin.list_group_offsets(group, Some(partitions)).await? {
-            let what = format!("looking up the committed offset of {partition}");
-            let offset = offset.map_err(|error| ClientError::Api { what, error })?;
-            if let Some(values) = offset_metadata::watermarks(&offset.metadata) {
-                self.tracker.load(&partition.topic, &values);
-            }
-        }
-        self.commit();
-        Ok(())
     }
 
     /// If the watermark `record` of `topic` would close many windows, closes the first of them and
@@ -133,8 +119,8 @@ impl TaskWatermark {
     /// Observes an input record. Returns `false` for a watermark record, which the task must not
     /// process.
     pub(super) fn observe(&mut self, task: &Task, source: &Source, wall_ms: i64) -> bool {
-        let Source { topic, timestamp, key, value, headers, .. } = source;
-        if let Some(record) = WatermarkRecord::parse((key.as_ref(), value.as_ref()), headers)
+        let Source { topic, timestamp, .. } = source;
+        if let Some(record) = source.watermark()
             && self.tracker.is_repartition_topic(topic)
         {
             self.tracker.observe_upstream(topic, record);
@@ -208,6 +194,7 @@ impl Worker {
             };
             let stores = &self.process.layout.subtopologies[id.place].part.stores;
             task.close_windows(stores, watermark)?;
+            task.raise_time_limit(stores, watermark)?;
         }
         Ok(())
     }

@@ -125,6 +125,12 @@ impl<K: Data, A: Data> SessionAggregation<K, A> {
         };
         let (mut table, out) = Table::new(topology, node, Arc::new(view));
         table.closes_after = Some(retention);
+        if is_final {
+            let out = Arc::clone(&out);
+            topology.on_time_limit(store, move |state, before, now| {
+                emit_closed(state, store, &out, (before - retention).max(0), now - retention - 1)
+            });
+        }
         (table, Self { store, out, merge, is_final, gap, retention })
     }
 

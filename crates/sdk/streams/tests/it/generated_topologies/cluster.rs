@@ -3,7 +3,7 @@
 //! The results must be those of the test driver. Each step waits for the one before it, because the
 //! order of records in different partitions is otherwise undefined.
 
-use super::plan::{Input, OUTPUTS, Plan};
+use super::plan::{Input, OUTPUTS, Plan, Stage};
 use super::{Output, run, seeds};
 use crate::crash_recovery::{Instance, start_cluster};
 use crate::kafka_streams_parity::Random;
@@ -163,12 +163,19 @@ fn results_equal_the_drivers_although_the_application_and_a_broker_are_killed() 
     let mut compared = 0;
     for (plan, records) in plans.iter().zip(&records) {
         for (topic, mut expected) in OUTPUTS.into_iter().zip(run(plan, records, PARTITIONS, None)) {
-            let mut found = eventually_within("the output is read", RECORD_TIMEOUT, || {
-                runtime.block_on(read(client.clone(), plan.name(topic))).expect("no panic")
+            // The last windows close once the quiet partitions are idle.
+            let mut found = eventually_within("the output is complete", RECORD_TIMEOUT, || {
+                let found = runtime.block_on(read(client.clone(), plan.name(topic)));
+                let found = found.expect("no panic")?;
+                let shortfall = format!("{topic} of {plan:?} has only {found:?}");
+                (found.len() >= expected.len()).then_some(found).ok_or(shortfall)
             });
-            // Only the records of one key have a defined order.
-            found.sort_by(|left, right| left.0.cmp(&right.0));
-            expected.sort_by(|left, right| left.0.cmp(&right.0));
+            // Only the records of one key have a defined order. An unmatched record waits for the
+            // watermark, so later matches can overtake it.
+            let is_unordered = topic == "timed" && plan.last() == Stage::OuterJoin;
+            for output in [&mut found, &mut expected] {
+                output.sort_by_key(|it| (it.0.clone(), is_unordered.then_some((it.1, it.2))));
+            }
             assert_eq!(found, expected, "{topic} of {plan:?}");
             compared += found.len();
         }
