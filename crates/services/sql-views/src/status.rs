@@ -6,6 +6,7 @@ use std::time::Duration;
 use keld_client::TopicId;
 use keld_sql_engine::definitions::{View, latest_records, write_entry};
 use keld_sql_engine::{ErrorKind, OffsetRange, Result, StatementContext};
+use keld_streams::Counts;
 use serde::{Deserialize, Serialize};
 
 use crate::caveat::Caveat;
@@ -22,6 +23,9 @@ const EXPIRY_MS: i64 = 30_000;
 /// Takes the place of the runner in the key of the status that has `current_ms`.
 const WHOLE_VIEW: &str = "view";
 
+/// The same for the counts in the offsets. That status is never stored.
+const COMMITTED: &str = "committed";
+
 /// One runner's part of a view. It stays after the runner has stopped, so that its counts do.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -32,6 +36,8 @@ pub(crate) struct Status {
     pub(crate) state_bytes: u64,
     pub(crate) late: u64,
     pub(crate) bad_records: u64,
+    /// Whether those two are copies of committed counts, which include those of earlier runners.
+    pub(crate) has_totals: bool,
     /// The bad records of lookup tables, which every start counts again.
     pub(crate) bad_lookup_records: u64,
     /// Whether a stream waits for the views that it reads to catch up.
@@ -138,14 +144,37 @@ impl Statuses {
         self.entries.iter().filter(move |(key, _)| key.starts_with(&prefix))
     }
 
+    /// Adds the counts that commit with the offsets of `application`, which a killed runner has not
+    /// reported. If they cannot be read, the reported ones remain.
+    pub(crate) async fn add_committed_counts(
+        &mut self,
+        context: &StatementContext,
+        application: &str,
+    ) {
+        if let Ok(counts) = Box::pin(Counts::committed(context.client(), application)).await
+            && counts != Counts::default()
+        {
+            let (late, bad_records) = (counts.late, counts.dead);
+            let status = Status { late, bad_records, has_totals: true, ..Status::default() };
+            self.entries.insert(key(application, COMMITTED), status);
+        }
+    }
+
+    /// The highest total, plus what runners have counted without committing it.
+    fn count(&self, application: &str, of: impl Fn(&Status) -> u64) -> Option<u64> {
+        let statuses = || self.of(application).map(|(_, status)| status);
+        let total = statuses().filter(|it| it.has_totals).map(&of).max();
+        statuses().filter(|it| !it.has_totals).map(&of).chain(total).reduce(u64::saturating_add)
+    }
+
     /// The late records of all runners, past and present, unless none has reported.
     pub(crate) fn late(&self, application: &str) -> Option<u64> {
-        self.of(application).map(|(_, status)| status.late).reduce(u64::saturating_add)
+        self.count(application, |status| status.late)
     }
 
     /// The same for bad records, with those of the current lookup tables.
     pub(crate) fn bad_records(&self, application: &str, now_ms: i64) -> Option<u64> {
-        let inputs = self.of(application).map(|(_, status)| status.bad_records);
+        let inputs = self.count(application, |status| status.bad_records).into_iter();
         let lookups = self.live(application, now_ms).into_iter().map(|it| it.bad_lookup_records);
         inputs.chain(lookups.max()).reduce(u64::saturating_add)
     }

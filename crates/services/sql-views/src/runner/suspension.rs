@@ -150,14 +150,18 @@ pub(super) async fn skip_watermarks(context: &StatementContext, view: &View) -> 
         return Ok(());
     }
 
+    let group = GroupId::new(view.application.as_str());
+    let mut before = context.admin().list_group_offsets(&group, None).await?;
     let mut ends = BTreeMap::new();
     for topic in &view.repartition_topics {
         context.await_transactions(topic).await?;
         let ranges = context.offsets_now(topic).await?.ranges;
         for range in unprocessed(context, view, &ranges).await? {
             let offset = Offset::new(range.end);
-            let end =
-                GroupOffset { offset, leader_epoch: LeaderEpoch::NONE, metadata: String::new() };
+            // The metadata has the view's counts.
+            let before = before.remove(&range.partition).and_then(std::result::Result::ok);
+            let metadata = before.map(|it| it.metadata).unwrap_or_default();
+            let end = GroupOffset { offset, leader_epoch: LeaderEpoch::NONE, metadata };
             ends.insert(range.partition.clone(), end);
 
             let mut reader = RangeReader::new(context.client(), range);
@@ -173,7 +177,6 @@ pub(super) async fn skip_watermarks(context: &StatementContext, view: &View) -> 
     }
 
     // The coordinator refuses this if a server has joined in the meantime.
-    let group = GroupId::new(view.application.as_str());
     let committed = context.admin().alter_group_offsets(&group, &ends).await?;
     match committed.into_values().find_map(std::result::Result::err) {
         Some(error) => Err(ErrorKind::Cluster.error(format!("group {group}: {error}"))),

@@ -247,9 +247,9 @@ impl ViewTask {
         };
 
         let application = started.application;
-        let counts = application.counts();
-        counted.late += counts.late;
-        counted.bad_records += counts.dead;
+        let counts = application.total_counts();
+        counted.late = counted.late.max(counts.late);
+        counted.bad_records = counted.bad_records.max(counts.dead);
         let is_abandoned = matches!(ended, Err(_) | Ok(RunEnd::NeedsRepair(_)))
             || *stop.borrow() == StopReason::Dropped;
         let stopped = if is_abandoned {

@@ -110,9 +110,12 @@ fn owner_names(context: &StatementContext, name: &str, view: &View) -> Option<St
 
 /// Runs `SHOW VIEWS`. A value that is not known is null.
 pub async fn show_views(context: &Arc<StatementContext>, is_extended: bool) -> Result<Rows> {
-    let (statuses, now_ms) =
+    let (mut statuses, now_ms) =
         (Statuses::read(context).await?, context.client().env().clock.wall_ms());
     let definitions = context.definitions().await?;
+    for view in definitions.values().filter_map(|definition| definition.view.as_ref()) {
+        statuses.add_committed_counts(context, &view.application).await;
+    }
     let mut views = Vec::new();
     for (name, definition) in definitions {
         if let Some(view) = &definition.view {

@@ -51,8 +51,7 @@ pub(super) async fn choose(
     Ok(configs)
 }
 
-/// The longest retention of a stream's inputs, if it exceeds the cluster's default. Rows keep their
-/// timestamps, so a shorter one would delete the backfill at once.
+/// The longest retention of a stream's inputs, if it exceeds the cluster's default.
 async fn inherited_retention(context: &StatementContext, view: &View) -> Result<Option<i64>> {
     let inputs = view.tables.values().filter(|table| table.rows == RowSource::Records);
     let resources: Vec<ConfigResource> =
@@ -60,22 +59,11 @@ async fn inherited_retention(context: &StatementContext, view: &View) -> Result<
     let described = context.admin().describe_configs(&resources, true, false).await?;
 
     let mut longest = None;
-    for (ConfigResource { name, .. }, entries) in described {
-        let warn = |cause: &str| {
-            context.progress().notice(format!(
-                "the stream does not inherit the retention of topic {name}, {cause}. Old rows may \
-                 be deleted at once: set \"retention.ms\" in WITH"
-            ));
-        };
-        let Ok(entries) = entries else {
-            warn("whose configs you may not describe");
-            continue;
-        };
-
+    for entries in described.into_values().flatten() {
         let find = |name: &str| entries.iter().find(|entry| entry.name == name);
-        if find(CLEANUP_POLICY).is_some_and(|policy| policy.value.as_deref() == Some("compact")) {
-            warn("which is compacted");
-        } else if let Some(retention) = find(RETENTION) {
+        if find(CLEANUP_POLICY).is_none_or(|policy| policy.value.as_deref() != Some("compact"))
+            && let Some(retention) = find(RETENTION)
+        {
             let own = retention.value.as_deref().and_then(duration);
             longest = longest.max(own.filter(|own| *own > cluster_default(retention)));
         }

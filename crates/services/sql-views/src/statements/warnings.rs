@@ -73,10 +73,13 @@ async fn warn_about_topics(context: &StatementContext, topics: &[String]) {
         return;
     }
 
-    let statuses = Statuses::read(context).await;
+    let mut statuses = Statuses::read(context).await;
     for (name, view) in views {
-        let problems = match &statuses {
-            Ok(statuses) => problems(context, view, statuses).await,
+        let problems = match &mut statuses {
+            Ok(statuses) => {
+                statuses.add_committed_counts(context, &view.application).await;
+                problems(context, view, statuses).await
+            }
             Err(error) if error.kind == ErrorKind::Denied => {
                 vec![format!("may be out of date: its state needs Read on topic {}", status::TOPIC)]
             }

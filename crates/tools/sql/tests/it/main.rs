@@ -6,6 +6,7 @@ mod streams_reader;
 mod view_failures;
 mod view_owners;
 mod view_repairs;
+mod view_retention;
 
 use std::process::Command;
 

@@ -77,7 +77,7 @@ impl ViewTask {
 
     pub(super) fn status(&self, started: &Started, counted: &Status) -> Status {
         let Started { application, lookups, hold_ms, .. } = started;
-        let counts = application.counts();
+        let counts = application.total_counts();
         // Each operator holds a row for one more millisecond.
         let margin_ms = i64::try_from(self.view.repartition_topics.len()).unwrap_or(0);
         Status {
@@ -85,8 +85,8 @@ impl ViewTask {
             progress_ms: hold_ms.map_or(Some(i64::MAX), |_| application.event_time_progress()),
             delay_ms: hold_ms.map_or(0, |hold_ms| hold_ms + self.view.grace_ms + margin_ms),
             state_bytes: state_bytes(application, lookups),
-            late: counted.late + counts.late,
-            bad_records: counted.bad_records + counts.dead,
+            late: counted.late.max(counts.late),
+            bad_records: counted.bad_records.max(counts.dead),
             bad_lookup_records: lookups.bad_records.load(Ordering::Relaxed),
             caveats: started.caveats.clone(),
             ..Status::default()
@@ -164,7 +164,10 @@ impl ViewTask {
     }
 
     pub(super) async fn write_status(&self, context: &StatementContext, status: Option<&Status>) {
-        if let Err(error) = repeat_entry(context, status::TOPIC, &self.status_key, status).await {
+        let status = status.map(|status| Status { has_totals: true, ..status.clone() });
+        if let Err(error) =
+            repeat_entry(context, status::TOPIC, &self.status_key, status.as_ref()).await
+        {
             tracing::warn!(view = self.name, %error, "cannot write the status of the view");
         }
     }
