@@ -5,7 +5,13 @@ A control topic with the same configs and no view shows that the broker has appl
 
 import time
 
-from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource
+from confluent_kafka import TopicPartition
+from confluent_kafka.admin import (
+    AlterConfigOpType,
+    ConfigEntry,
+    ConfigResource,
+    OffsetSpec,
+)
 from support import (
     admin,
     consume,
@@ -26,8 +32,18 @@ def days_ago(days: int) -> int:
     return int(time.time() * 1000) - days * DAY_MS
 
 
-def count(topic: str) -> int:
-    return rows(f"select count(*) from {topic}")[0][0]
+def start_offset(topic: str) -> int:
+    (listed,) = admin.list_offsets({TopicPartition(topic, 0): OffsetSpec.earliest()}).values()
+    return listed.result().offset
+
+
+def has_lost_its_tombstone() -> bool:
+    """Only a compaction with new records removes a tombstone."""
+    for topic in ["people", "people_control"]:
+        send(topic, {"n": 2}, key="bob")
+    flush()
+    held, control = (consume(topic, 1)[0] for topic in ["people", "people_control"])
+    return held.offset() > 0 and control.key() == b"bob"
 
 
 def configure(topic: str, configs: dict[str, str]) -> None:
@@ -40,7 +56,7 @@ def await_retention(control: str) -> None:
     create(control, config={"retention.ms": str(DAY_MS)})
     send(control, {"n": 1}, timestamp=days_ago(2))
     flush()
-    eventually("a round of retention", lambda: count(control) == 0)
+    eventually("a round of retention", lambda: start_offset(control) == 1)
 
 
 class ViewRetention(ViewTest):
@@ -53,7 +69,7 @@ class ViewRetention(ViewTest):
         self.sql(f"create stream copied {options} as select day from history", "wait for copied")
 
         await_retention("history_control")
-        self.assertEqual(count("copied"), 10)
+        self.assertEqual(rows("select count(*) from copied"), [(10,)])
         self.assertTrue(all(it.timestamp()[1] < days_ago(300) for it in consume("copied", 10)))
         self.sql("drop stream copied")
 
@@ -75,26 +91,24 @@ class ViewRetention(ViewTest):
         send("sales", {"n": 2}, timestamp=days_ago(3))
         for topic in ["people", "people_control"]:
             send(topic, None, key="ann")
-            send(topic, {"n": 2}, key="bob")
         flush()
         configure("sales", {"retention.ms": str(DAY_MS)})
         for topic in ["people", "people_control"]:
             configure(topic, {"delete.retention.ms": "1", "max.compaction.lag.ms": "100", "segment.ms": "100"})
         await_retention("sales_control")
-        eventually("the tombstone's removal", lambda: consume("people_control", 1)[0].key() == b"bob")
-        self.assertEqual(rows("select count(*) from people where _key = 'ann' and n = 1"), [(0,)])
+        eventually("the tombstone's removal", has_lost_its_tombstone)
 
         self.start_server()
         self.assertEqual(self.current("total"), [(3,)])
         self.sql("wait for passed")
         passed = [(it.key(), it.value() is None) for it in consume("passed", 3)]
         self.assertEqual(passed, [(b"ann", False), (b"ann", True), (b"bob", False)])
-        eventually("the deletion of the read records", lambda: count("sales") == 0)
+        eventually("the deletion of the read records", lambda: start_offset("sales") == 2)
         self.sql("drop materialized view total", "drop stream passed")
 
     def test_the_counts_of_a_killed_server_stay(self) -> None:
         create("readings", [{"n": 1}], partitions=2)
-        self.sql("create stream checked as select n from readings", "wait for checked")
+        self.sql("create stream checked with (bad_records = 'skip') as select n from readings", "wait for checked")
         for expected in [2, 4]:
             for partition in range(2):
                 send("readings", b"{", partition=partition)
