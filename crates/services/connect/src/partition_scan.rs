@@ -7,7 +7,7 @@ use keld_client::{Client, ClientError, SharedLog};
 use keld_pipes::{Item, Payload};
 use keld_record::Record;
 use keld_transport::timer;
-use keld_types::{Offset, TopicPartition};
+use keld_types::{Offset, PartitionIndex, TopicName, TopicPartition};
 
 /// The size of a fetch, whose records are held decompressed.
 const FETCH_BYTES: i32 = 1 << 20;
@@ -71,6 +71,18 @@ impl PartitionScan {
         let Some(records) = self.fetch().await? else { return Ok(None) };
         Ok(Some(records.into_iter().map(|it| stored_item(&self.partition, it)).collect()))
     }
+}
+
+/// The partitions of `topic`, or none if it does not exist.
+pub(crate) async fn partitions_of(
+    client: &Client,
+    topic: &str,
+) -> Result<Vec<TopicPartition>, ClientError> {
+    let name = TopicName::new(topic);
+    let known = client.refresh_topics([name.clone()], false).await?;
+    let count = known.topics.get(&name).map_or(0, |it| it.partitions.len());
+    let indexes = (0..).take(count).map(PartitionIndex::new);
+    Ok(indexes.map(|index| TopicPartition::new(name.clone(), index)).collect())
 }
 
 /// A `record` of `partition` as a pipe's input.

@@ -19,11 +19,12 @@ use keld_pipes::{Change, Counts, Item, PipeDirection, RedriveRequest};
 use keld_security::acl::AclOperation;
 use keld_types::TopicName;
 
-use self::newer_records::{KeyColumns, partitions_of};
+use self::newer_records::KeyColumns;
 use self::progress::{JOIN_POLL_TIMEOUT, POLL_INTERVAL_MAX, Progress};
 use self::to_sink::SinkTarget;
 use crate::config_store::PipeStore;
 use crate::lookup_table_loader::Lookups;
+use crate::partition_scan::partitions_of;
 use crate::pipe_context::{LEAVE_TIMEOUT, PipeContext, join};
 use crate::pipe_error::PipeError;
 use crate::sink_positions::TopicOrigins;

@@ -5,6 +5,7 @@
 //! (KIP-447), and a restarted worker fences its earlier producer. After any error the pipe restarts
 //! from the committed offsets.
 
+mod former_keys;
 mod source_order;
 
 use std::collections::BTreeMap;
@@ -19,6 +20,7 @@ use keld_schemas::{Leaf, Readable, TypeTree};
 use keld_security::acl::AclOperation;
 use keld_types::{PartitionIndex, TopicName, TopicPartition};
 
+use self::former_keys::FormerKeys;
 use self::source_order::SourceOrder;
 use crate::dead_letters::{DeadLetter, DeadLetters};
 use crate::input_guard::InputGuard;
@@ -147,6 +149,7 @@ impl<'a> TopicCopier<'a> {
         let mut inputs = InputGuard::new(self.job);
         let mut group_wait = GroupWait::new(report);
         let mut committed = BTreeMap::new();
+        let mut former_keys = FormerKeys::new(self.job);
         let mut order = SourceOrder::new(records_max);
         loop {
             let timeout = if order.is_waiting() { MERGE_POLL_TIMEOUT } else { POLL_TIMEOUT };
@@ -156,6 +159,7 @@ impl<'a> TopicCopier<'a> {
                 match event {
                     RebalanceEvent::Assigned(partitions) => {
                         let known = committed_offsets(consumer, &partitions).await?;
+                        former_keys.resume(&known);
                         Box::pin(inputs.assign(&partitions, &known)).await?;
                     }
                     RebalanceEvent::Revoked(partitions) | RebalanceEvent::Lost(partitions) => {
@@ -186,7 +190,8 @@ impl<'a> TopicCopier<'a> {
             }
 
             // Offsets also advance without records, past transaction markers and aborted records.
-            let offsets = order.offsets(consumer);
+            let mut offsets = order.offsets(consumer);
+            former_keys.note(&records, &mut offsets);
             if records.is_empty() && (offsets.is_empty() || offsets == committed) {
                 continue;
             }
@@ -198,6 +203,7 @@ impl<'a> TopicCopier<'a> {
             let consumed = (offsets, group);
             self.write(&mut transactions, records, &consumed).await?;
             committed = consumed.0;
+            Box::pin(former_keys.delete(&mut transactions)).await?;
         }
     }
 

@@ -108,6 +108,13 @@ impl MissingRows {
     }
 }
 
+/// The schema and the name of the table of a change event.
+pub fn source_table(item: &Item) -> Option<[Value; 2]> {
+    let mut event: Value = serde_json::from_slice(&item.bytes()?).ok()?;
+    let source = event.get_mut("source").filter(|it| it["table"].is_string())?;
+    Some(["schema", "table"].map(|field| source[field].take()))
+}
+
 /// The delete event and the tombstone for `key`, in the form of `last`, the snapshot's last event. A key
 /// from before a change of the key's columns or types gets only the tombstone. If `key` `is_rekeyed`,
 /// it is the result of a `key` step, and names no column.

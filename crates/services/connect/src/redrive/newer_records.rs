@@ -6,11 +6,11 @@ use bytes::Bytes;
 use keld_client::{Client, OffsetSpec};
 use keld_pipes::change_event::{ChangeEvent, SnapshotMark};
 use keld_pipes::{Item, LookupTables, Payload, Pipe, RecordKind, Transform};
-use keld_types::{PartitionIndex, TopicName, TopicPartition};
+use keld_types::TopicPartition;
 use serde_json::Value;
 
 use crate::lookup_table_loader;
-use crate::partition_scan::{PartitionScan, stored_item};
+use crate::partition_scan::{PartitionScan, partitions_of, stored_item};
 use crate::pipe_context::PipeContext;
 use crate::pipe_error::PipeError;
 use crate::schema_decoding::{Decoding, RecordDecoder};
@@ -158,18 +158,6 @@ pub(super) async fn in_output(
         _ => Age::Newest,
     };
     Ok(outputs.iter().map(age).collect())
-}
-
-/// The partitions of `topic`, or none if it does not exist.
-pub(super) async fn partitions_of(
-    client: &Client,
-    topic: &str,
-) -> Result<Vec<TopicPartition>, PipeError> {
-    let name = TopicName::new(topic);
-    let known = client.refresh_topics([name.clone()], false).await?;
-    let count = known.topics.get(&name).map_or(0, |it| it.partitions.len());
-    let indexes = (0..).take(count).map(PartitionIndex::new);
-    Ok(indexes.map(|index| TopicPartition::new(name.clone(), index)).collect())
 }
 
 /// Whether a plain record replaces the one before it in the destination. An appended one hides none.

@@ -4,10 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use keld_pipes::missing_rows::{MissingRows, deletes};
+use keld_pipes::missing_rows::{MissingRows, deletes, source_table};
 use keld_pipes::{Item, Transform};
 use keld_types::{TopicName, TopicPartition};
-use serde_json::Value;
 
 use crate::connector_traits::SourceContext;
 use crate::partition_scan::PartitionScan;
@@ -112,13 +111,7 @@ impl<'a> RowSweep<'a> {
 
     /// Whether `record`, of a topic that the source's tables share, may be of this one.
     fn is_of_table(&self, record: &Item) -> bool {
-        if self.is_only_table {
-            return true;
-        }
-        let source = |item: &Item| {
-            let event: Value = serde_json::from_slice(&item.bytes()?).ok()?;
-            Some(["schema", "table"].map(|field| event["source"][field].clone()))
-        };
-        source(record).is_some_and(|own| Some(own) == source(self.last))
+        self.is_only_table
+            || source_table(record).is_some_and(|own| Some(own) == source_table(self.last))
     }
 }

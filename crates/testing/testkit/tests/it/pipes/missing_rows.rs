@@ -44,6 +44,10 @@ fn the_consumers_of_a_postgres_table_lose_the_rows_that_were_deleted_without_an_
     });
     compare(true);
 
+    // No record shows that the addresses have changed.
+    test.database.sql("ALTER TABLE users ALTER email TYPE text USING email || '!'");
+    compare(true);
+
     // The old keys equal the new ones by value, and must not delete them in the copy.
     test.keld(&["pipe", "pause", "split"]);
     rewrite("TYPE text, ALTER email TYPE text USING 'n' || id");
