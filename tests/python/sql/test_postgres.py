@@ -67,9 +67,9 @@ class Postgres(unittest.TestCase):
     def test_psql_lists_and_describes_tables(self):
         psql = self.psql
         self.assertEqual([line.split("|")[1] for line in psql(r"\dt").splitlines()], ["Web.Visits", "sales"])
-        self.assertIn("amount|double precision", psql(r"\d sales"))
+        self.assertIn("amount|numeric", psql(r"\d sales"))
         self.assertEqual([line.split("|")[1] for line in psql(r"\dt+").splitlines()], ["Web.Visits", "sales"])
-        self.assertIn("amount|double precision", psql(r"\d+ sales"))
+        self.assertIn("amount|numeric", psql(r"\d+ sales"))
         self.assertIn("userId|bigint", psql(r'\d "Web.Visits"'))
         self.assertEqual(psql("select 1; select name, owner from sales where id = 2"), '1\nn2|{"n":1}\n')
 
@@ -143,7 +143,7 @@ class Postgres(unittest.TestCase):
         url = f"jdbc:postgresql://127.0.0.1:{self.server.port}/keld"
         command = ["java", "-Duser.timezone=Asia/Tokyo", "-cp", os.environ["JDBC_CLASS_PATH"], "SqlJdbc", url]
         done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=TIMEOUT_S)
-        columns = "name,text,amount,float8,at,timestamptz,tags,_text,_partition,int8,_value,text,_headers,text"
+        columns = "name,text,amount,numeric,at,timestamptz,tags,_text,_partition,int8,_value,text,_headers,text"
         found = [f"{n} {n}.5 2026-01-0{n}T12:00:00Z" for n in range(1, 8)]
         absent = "TABLE_CAT PKTABLE_CAT PKTABLE_CAT TABLE_CAT SCOPE FUNCTION_CAT PROCEDURE_CAT TYPE_CAT"
         privileges = ["sales,anna,SELECT", "amount,anna,SELECT"]
@@ -172,7 +172,7 @@ class Postgres(unittest.TestCase):
                 ['"userId"', "bigint"]
             ],
             f"{columns} and table_name = 'sales' and ordinal_position between 3 and 6 order by ordinal_position": [
-                ["amount", "double precision"],
+                ["amount", "numeric"],
                 ["at", "timestamp with time zone"],
                 ["tags", "ARRAY"],
                 ["owner", "text"],

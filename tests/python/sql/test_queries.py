@@ -14,7 +14,6 @@ from support import (
     objects,
     output,
     rows,
-    run,
     send,
 )
 
@@ -170,9 +169,3 @@ class Queries(unittest.TestCase):
         self.assertIn("columns=[n], limit=3", output("explain select n from timed limit 3"))
         create("appended", [{"n": 1}], config={"message.timestamp.type": "LogAppendTime"})
         self.assertEqual(scanned("select * from appended where _time < '2026-01-01'"), 0)
-
-    def test_a_field_that_the_sample_missed_is_reported(self):
-        create("rare", [{"n": n, "rare": 1} if n == 2500 else {"n": n} for n in range(5000)])
-        done = run("select * from rare")
-        self.assertEqual((done.returncode, len(done.stdout.splitlines())), (0, 5001))
-        self.assertIn(b"have the field rare", done.stderr)

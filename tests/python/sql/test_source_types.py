@@ -95,7 +95,7 @@ class SourceTypes(unittest.TestCase):
         column = {"name": "amount", "type": {"id": 1700, "modifier": -1}, "key": False}
         send("__keld_pipe_positions", {"columns": [column], "since_ms": 0}, "shop/*/table/tokens")
         create("tokens")
-        for amount, expected in [("1.50", 1.5), ("0.000000000012345678", "0.000000000012345678")]:
+        for amount, expected in [("1.50", 1.5), ("0.000000000012345678", 0.000000000012345678)]:
             send("tokens", event({"amount": amount}), "1")
             flush()
             self.assertEqual(rows("select amount from latest(tokens)"), [(expected,)])

@@ -24,18 +24,29 @@ pub use retyping::{Retyping, retyped, with_current_format};
 
 static NO_DEFINITIONS: Definitions = BTreeMap::new();
 
-/// The definitions, or none with a warning if the user may not read them.
+/// The definitions, or none if the user may not read them. [`resolve`] then fails.
 pub(crate) async fn visible_definitions(context: &StatementContext) -> Result<&Definitions> {
-    match context.definitions().await {
-        Err(error) if error.kind == ErrorKind::Denied => {
-            context.progress().notice(format!(
-                "declared tables and views are read as plain topics, because you lack Read on topic {}",
-                definitions::TOPIC
-            ));
-            Ok(&NO_DEFINITIONS)
-        }
+    match applied_definitions(context).await {
+        Err(error) if error.kind == ErrorKind::Denied => Ok(&NO_DEFINITIONS),
         definitions => definitions,
     }
+}
+
+/// The definitions that decide what a name means. Without them, a result could differ between users.
+async fn applied_definitions(context: &StatementContext) -> Result<&Definitions> {
+    if context.settings().ignores_definitions {
+        return Ok(&NO_DEFINITIONS);
+    }
+
+    context.definitions().await.map_err(|error| match error.kind {
+        ErrorKind::Denied => ErrorKind::Denied
+            .error(format!(
+                "you lack Read on topic {}, which has the declared types and the views",
+                definitions::TOPIC
+            ))
+            .with_hint("ask for that ACL, or read plain topics with SET definitions = off"),
+        _ => error,
+    })
 }
 
 /// The names and kinds of the tables whose topics the user may describe, without internal ones.
@@ -58,7 +69,7 @@ pub(crate) async fn resolve(
     name: &Name,
     is_latest: bool,
 ) -> Result<TableSpec> {
-    let definitions = visible_definitions(context).await?;
+    let definitions = applied_definitions(context).await?;
     let mut name = name.clone();
     if !definitions.contains_key(&name.text)
         && let Err(error) = context.snapshot(&name.text).await
@@ -102,6 +113,7 @@ pub(crate) async fn resolve(
                     (false, false) => RowSource::Records,
                 },
                 is_declared: true,
+                is_stream_output: !view.is_materialized,
                 has_registry_values: view.output.is_some(),
                 source_kinds: view.source_kinds.clone(),
                 ..TableSpec::default()
@@ -141,6 +153,7 @@ async fn of_topic(
     let row = envelope::debezium_columns(declared).filter(|_| is_latest);
     table.is_debezium |= row.is_some();
     table.columns = row.unwrap_or_else(|| declared.to_vec());
+    table.mixed_fields.clear();
     table.has_registry_values = true;
     table
         .encodings
@@ -187,7 +200,7 @@ fn add_known_columns(table: &mut TableSpec, known: &[Column]) {
         let found = sampled.remove(index).column_type;
         match (&column.column_type, &found) {
             (ColumnType::Text, ColumnType::Date | ColumnType::Timestamp)
-            | (_, ColumnType::Text) => {}
+            | (_, ColumnType::Text | ColumnType::Unknown) => {}
             (ColumnType::Text, _) => column.column_type = found,
             _ => column.column_type.widen(found),
         }

@@ -15,6 +15,7 @@ use tokio::sync::{Notify, OnceCell};
 
 use crate::decode::SchemaCache;
 use crate::definitions::{self, Definition, Definitions, Entries, Owner};
+use crate::widening::Findings;
 use crate::{ErrorKind, Result, Settings, SqlError};
 
 const TRANSACTION_POLL: Duration = Duration::from_millis(25);
@@ -38,6 +39,7 @@ pub struct StatementContext {
     /// Started by the first write, and replaced after a failed one.
     producer: Mutex<Option<Producer>>,
     progress: Arc<Progress>,
+    pub(crate) findings: Mutex<Findings>,
 }
 
 /// The offsets of a topic when the statement first named it.
@@ -123,6 +125,13 @@ impl Progress {
         skipped.chain(notices.iter().cloned()).collect()
     }
 
+    /// Forgets the counts of a run that is repeated.
+    pub(crate) fn restart(&self) {
+        self.offsets.store(0, Ordering::Relaxed);
+        self.offsets_read.store(0, Ordering::Relaxed);
+        self.skipped.lock().clear();
+    }
+
     pub(crate) fn add(counter: &AtomicU64, amount: u64) {
         counter.fetch_add(amount, Ordering::Relaxed);
     }
@@ -150,6 +159,7 @@ impl StatementContext {
             snapshots,
             producer: Mutex::default(),
             progress: Arc::default(),
+            findings: Mutex::default(),
         })
     }
 

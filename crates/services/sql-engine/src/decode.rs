@@ -23,6 +23,7 @@ mod json_columns;
 mod json_types;
 mod object_shape;
 mod registry;
+mod type_search;
 
 use envelope::JsonText;
 pub use envelope::{fill_unchanged, has_literal_placeholder, has_unchanged};
@@ -32,6 +33,8 @@ pub(crate) use json_types::JsonTypes;
 pub(crate) use registry::RecordPart;
 pub use registry::SchemaCache;
 use registry::{WireValue, types_version};
+use type_search::Misfit;
+pub use type_search::{TypeSearch, Widening};
 
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
@@ -68,6 +71,16 @@ impl RecordDecoder {
         projection: &[usize],
         schemas: &Arc<SchemaCache>,
     ) -> Result<Self> {
+        Self::with_widening(table, projection, schemas, Widening::default())
+    }
+
+    /// Like [`new`](Self::new). If `widening` adds fields, a record with an unknown one fails.
+    pub(crate) fn with_widening(
+        table: &Arc<TableSpec>,
+        projection: &[usize],
+        schemas: &Arc<SchemaCache>,
+        widening: Widening,
+    ) -> Result<Self> {
         let selected: Vec<Column> =
             projection.iter().filter_map(|index| table.columns.get(*index)).cloned().collect();
         let output = |index: &usize| {
@@ -79,8 +92,9 @@ impl RecordDecoder {
             })
         };
         let rules = ColumnRules {
-            reports_fields: !table.is_declared,
-            may_round: table.is_declared,
+            reports_fields: widening.adds_fields && !table.is_declared,
+            may_round: !table.may_widen(),
+            may_widen: table.may_widen(),
             converts_texts: table.has_record_types,
         };
         let has_all = selected.len() == table.columns.len();
@@ -193,9 +207,9 @@ impl RecordDecoder {
         Ok(RecordBatch::try_new_with_options(Arc::clone(&self.schema), arrays, &options)?)
     }
 
-    /// The fields that records had but the inferred columns lack.
-    pub(crate) fn unknown_fields(&self) -> Vec<String> {
-        self.fields.as_ref().map(JsonColumns::unknown_fields).unwrap_or_default()
+    /// The value for which the last push has failed, if a wider type would hold it.
+    pub(crate) fn take_misfit(&mut self) -> Option<Misfit> {
+        self.fields.as_mut()?.misfit.take()
     }
 
     /// Gives the columns the encodings with which the source wrote `record`.

@@ -20,7 +20,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::table::Tables;
-use crate::types::Column;
+use crate::types::{Column, ColumnType};
 use crate::{ErrorKind, OffsetRange, Result, SourceKinds, SqlError, StatementContext};
 
 /// The topic of the definitions.
@@ -63,7 +63,7 @@ pub struct View {
     pub is_materialized: bool,
     /// The text of the query.
     pub query: String,
-    /// The inputs, with the types that they had when the view was created.
+    /// The inputs, with types that hold the records which the view has read.
     pub tables: Tables,
     /// The ID of each input topic and of the output topic, to detect that one was recreated.
     pub topic_ids: BTreeMap<String, String>,
@@ -102,6 +102,9 @@ pub struct View {
     /// The columns of the result whose source type SQL lacks.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub source_kinds: SourceKinds,
+    /// The argument type of each aggregate call when its state began, if an input has widened since.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub first_arguments: Vec<ColumnType>,
     /// How often `CREATE OR REPLACE` has changed the query of a stream's application.
     #[serde(default)]
     pub revision: u32,

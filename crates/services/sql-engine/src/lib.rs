@@ -33,6 +33,7 @@ mod subscription;
 pub mod table;
 mod time_zone;
 pub mod types;
+mod widening;
 pub mod windows;
 
 pub use catalog::{
@@ -54,6 +55,7 @@ pub use session::{Engine, Planned, Rows, Session};
 pub use settings::{SERVER_VERSION, Settings};
 pub use source_kinds::{IntegerWidth, SourceKind, SourceKinds};
 pub use time_zone::keep_zones;
+pub use widening::{exact_tables, widen_table};
 
 /// The stack size that threads need to plan a statement within the limits of [`statement`].
 pub const STACK_BYTES: usize = 64 << 20;

@@ -1,6 +1,7 @@
-//! Warns when a query orders text that holds numbers, in which `'9.50'` is larger than `'100'`.
+//! Finds the queries that order text with numbers in it, in which `'9.50'` is larger than `'100'`.
 //!
-//! Such columns stay text, because IDs and postal codes look the same.
+//! A field with both numbers and words has no order, so such a query is refused. One with only strings
+//! is text, because IDs and postal codes look the same, and gets a warning.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,8 +15,8 @@ use keld_record::Record;
 
 use crate::decode::RecordDecoder;
 use crate::table::{TableSpec, Tables};
-use crate::types::ColumnType;
-use crate::{Result, StatementContext};
+use crate::types::{ColumnType, PATH_SEPARATOR};
+use crate::{ErrorKind, Result, StatementContext};
 
 /// The number of sampled records that decide whether a column holds numbers.
 const RECORDS_MAX: usize = 200;
@@ -47,12 +48,14 @@ fn is_numeral(text: &str) -> bool {
     text.bytes().any(|byte| byte.is_ascii_digit()) && text.parse::<f64>().is_ok()
 }
 
-/// Adds a warning for each such column that `plan` sorts, compares by size or passes to `min` or
-/// `max`. Columns are followed through the plan by name.
-pub(crate) fn warn(context: &StatementContext, plan: &LogicalPlan, tables: &Tables) -> Result<()> {
+/// Checks each such column that `plan` sorts, compares by size or passes to `min` or `max`. Columns
+/// are followed through the plan by name.
+pub(crate) fn check(context: &StatementContext, plan: &LogicalPlan, tables: &Tables) -> Result<()> {
     let mut names: BTreeSet<String> =
         tables.values().flat_map(|table| table.numeral_columns.iter().cloned()).collect();
-    if names.is_empty() {
+    let mut mixed: BTreeSet<String> =
+        tables.values().flat_map(|table| table.mixed_fields.iter().cloned()).collect();
+    if names.is_empty() && mixed.is_empty() {
         return Ok(());
     }
 
@@ -67,27 +70,52 @@ pub(crate) fn warn(context: &StatementContext, plan: &LogicalPlan, tables: &Tabl
         node.apply_expressions(|root| {
             root.apply(|expr| {
                 if let Expr::Alias(alias) = expr
-                    && alias.expr.try_as_col().is_some_and(|it| names.contains(&it.name))
+                    && let Some(path) = path(&alias.expr)
                 {
-                    names.insert(alias.name.clone());
+                    for known in [&mut names, &mut mixed] {
+                        if known.contains(&path) {
+                            known.insert(alias.name.clone());
+                        }
+                    }
                 }
                 ordered.extend(ordered_operands(expr, is_text).into_iter().cloned());
                 Ok(TreeNodeRecursion::Continue)
             })
         })?;
 
-        for column in ordered.iter().filter(|it| is_text(it)).filter_map(Expr::try_as_col) {
-            if names.contains(&column.name) {
+        for path in ordered.iter().filter(|it| is_text(it)).filter_map(path) {
+            let name = path.replace(PATH_SEPARATOR, ".");
+            if mixed.contains(&path) {
+                let message = format!("column {name} has numbers and other values, so it has no order");
+                let hint = format!(
+                    "write try_cast({name} as numeric) to order its numbers, or {name}::text to order text"
+                );
+                return Err(ErrorKind::Invalid.error(message).with_hint(hint).into());
+            }
+            if names.contains(&path) {
                 context.progress().notice(format!(
-                    "column {0} is text, so its numbers are ordered as text, with '9' above '10'. \
-                     Cast it, as in {0}::numeric, or declare its type with CREATE TABLE",
-                    column.name
+                    "column {name} is text, so its numbers are ordered as text, with '9' above '10'. \
+                     Cast it, as in {name}::numeric, or declare its type with CREATE TABLE"
                 ));
             }
         }
         Ok(Transformed::no(node))
     })?;
     Ok(())
+}
+
+/// The path of a column, or of a field of one.
+fn path(expr: &Expr) -> Option<String> {
+    match expr {
+        Expr::Column(column) => Some(column.name.clone()),
+        Expr::ScalarFunction(call) if call.name() == "get_field" => {
+            let (parent, fields) = call.args.split_first()?;
+            fields.iter().try_fold(path(parent)?, |path, field| {
+                Some(format!("{path}{PATH_SEPARATOR}{}", field.as_literal()?.try_as_str()??))
+            })
+        }
+        _ => None,
+    }
 }
 
 /// The operands of `expr` whose order decides its result. Text that is compared with a number is

@@ -25,7 +25,7 @@ use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_plan::filter::batch_filter;
 use keld_env::Monotonic;
 
-use crate::decode::RecordDecoder;
+use crate::decode::{RecordDecoder, Widening};
 use crate::provider::TopicTable;
 use crate::scan::key_index::{KeyColumns, KeyIndexes, KeyReader, equality, may_use_indexes};
 use crate::scan::latest::check_rows;
@@ -161,16 +161,17 @@ impl PreparedLookup {
 
         let mut decoder = match self.decoder.take() {
             Some(decoder) => decoder,
-            None => RecordDecoder::new(
+            None => RecordDecoder::with_widening(
                 &self.table,
                 &self.pipeline.projection,
                 self.connections.schemas(),
+                Widening { adds_fields: true, ..Widening::default() },
             )?,
         };
         let is_decoded = found.records.iter().all(|(partition, record)| {
             i32::try_from(*partition).is_ok_and(|it| decoder.push(it, record).is_ok())
         });
-        if !is_decoded || decoder.has_unchanged || !decoder.unknown_fields().is_empty() {
+        if !is_decoded || decoder.has_unchanged {
             return Ok(None);
         }
         let rows = self.pipeline.run(&decoder.finish()?)?;

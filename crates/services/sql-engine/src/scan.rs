@@ -22,9 +22,9 @@ use keld_record::Record;
 use tokio::sync::mpsc::Sender;
 
 use crate::change_events::lost_value;
-use crate::decode::{RecordDecoder, has_literal_placeholder};
+use crate::decode::{RecordDecoder, TypeSearch, Widening, has_literal_placeholder};
 use crate::table::{RowSource, TableSpec};
-use crate::{ErrorKind, OffsetRange, Progress, Result, StatementContext, lost_rows};
+use crate::{ErrorKind, OffsetRange, Progress, Result, SqlError, StatementContext, lost_rows};
 use key_index::{Key, KeyColumns, KeyIndexes, KeyReader};
 
 pub(crate) mod key_index;
@@ -77,6 +77,12 @@ struct TrackedReader<'s> {
 struct BatchWriter<'s> {
     scan: &'s Scan,
     decoder: RecordDecoder,
+    /// The columns of `decoder`.
+    decoded: &'s [usize],
+    widening: Widening,
+    /// Set by the first record that needs a wider type, with its error. The later records are only
+    /// searched for more types, so that the query is repeated once.
+    search: Option<(TypeSearch, SqlError)>,
     out: Sender<PlanResult<RecordBatch>>,
     bytes: usize,
     rows_left: usize,
@@ -174,9 +180,19 @@ impl Scan {
         let all: Vec<usize> = (0..self.table.schema().fields().len()).collect();
         let decoded =
             if self.context.settings().disable_pushdown { &all } else { &self.projection };
-        let decoder = RecordDecoder::new(&self.table, decoded, self.context.schemas())?;
-        let rows_left = self.limit.unwrap_or(usize::MAX);
-        let mut writer = BatchWriter { scan: self, decoder, out, bytes: 0, rows_left };
+        let widening = self.context.findings.lock().widening;
+        let decoder =
+            RecordDecoder::with_widening(&self.table, decoded, self.context.schemas(), widening)?;
+        let mut writer = BatchWriter {
+            scan: self,
+            decoder,
+            decoded,
+            widening,
+            search: None,
+            out,
+            bytes: 0,
+            rows_left: self.limit.unwrap_or(usize::MAX),
+        };
         if self.table.rows == RowSource::Records {
             for range in ranges {
                 let mut reader = TrackedReader::new(self, range);
@@ -202,6 +218,10 @@ impl Scan {
             }
         }
         self.check_topic_id().await?;
+        if let Some((search, error)) = writer.search {
+            self.context.findings.lock().tables.push(Arc::clone(search.table()));
+            return Err(error);
+        }
         writer.flush().await
     }
 
@@ -258,11 +278,13 @@ impl BatchWriter<'_> {
         if self.rows_left == 0 {
             return Ok(false);
         }
+        if let Some((search, _)) = &mut self.search {
+            self.rows_left -= usize::from(search.add(record)? && record.value.is_some());
+            return Ok(false);
+        }
         match self.decoder.push(range.partition.partition.get(), record) {
             Ok(is_row) => self.rows_left -= usize::from(is_row),
-            Err(reason) => {
-                self.scan.context.bad_record(&range.partition, record.offset.get(), &reason)?
-            }
+            Err(reason) => self.reject(range, record, &reason)?,
         }
         if std::mem::take(&mut self.decoder.has_unchanged)
             && !self.scan.context.settings().accepts_lost_records
@@ -274,15 +296,31 @@ impl BatchWriter<'_> {
         Ok(self.decoder.rows() >= BATCH_ROWS || self.bytes >= BATCH_BYTES)
     }
 
+    /// Starts the search if wider types hold `record`, and otherwise treats it as a bad record.
+    fn reject(&mut self, range: &OffsetRange, record: &Record, reason: &str) -> Result<()> {
+        let Scan { context, table, .. } = self.scan;
+        let new = |_| TypeSearch::new(table, self.decoded, context.schemas(), self.widening);
+        let mut search = self.decoder.take_misfit().map(new).transpose()?;
+        let fits = search.as_mut().map(|it| it.add(record)).transpose()?;
+        let (Some(search), Some(true)) = (search, fits) else {
+            return context.bad_record(&range.partition, record.offset.get(), reason);
+        };
+        context.findings.lock().is_searching = true;
+
+        let partition = range.partition.partition;
+        let place =
+            format!("topic {}, partition {partition}, offset {}", table.topic, record.offset);
+        let error = ErrorKind::Data.error(format!("{place}: {reason}")).with_hint(
+            "the first rows were sent with the types of a sample. Add ORDER BY _partition, _offset, \
+             which reads all records first, or declare the columns with CREATE TABLE",
+        );
+        self.search = Some((search, error));
+        self.rows_left -= 1;
+        Ok(())
+    }
+
     async fn flush(&mut self) -> Result<()> {
-        let Scan { context, table, projection, .. } = self.scan;
-        for field in self.decoder.unknown_fields() {
-            context.progress().notice(format!(
-                "records of topic {} have the field {field}, which the sample did not have. Declare \
-                 it with CREATE TABLE, or read it from _value",
-                table.topic
-            ));
-        }
+        let Scan { context, projection, .. } = self.scan;
         let mut batch = self.decoder.finish()?;
         if context.settings().disable_pushdown {
             batch = batch.project(projection)?;

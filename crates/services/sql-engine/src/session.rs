@@ -1,5 +1,6 @@
 //! Plans and runs the statements of one user.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use datafusion::arrow::array::{ArrayRef, RecordBatch, StringArray};
@@ -63,6 +64,8 @@ pub struct Planned {
     pub state: SessionState,
     /// The rules by which it is evaluated.
     pub semantics: Semantics,
+    /// Whether the query has `*`, which must show every field.
+    pub(crate) has_wildcard: bool,
 }
 
 impl Planned {
@@ -74,6 +77,8 @@ impl Planned {
 
 /// The result of a statement. Dropping it stops the reading.
 pub struct Rows {
+    /// The batches that were read ahead.
+    pub(crate) held: VecDeque<RecordBatch>,
     batches: SendableRecordBatchStream,
     context: Arc<StatementContext>,
     is_endless: bool,
@@ -185,6 +190,7 @@ impl Session {
             Query { is_view: true, .. } => query.semantics,
             _ => context.settings().semantics(),
         };
+        let mut has_wildcard = false;
         let (planner, tables) = if query.is_catalog {
             References::of(&mut syntax)?;
             postgres_catalog::separate_views(context, &query.text, &mut syntax).await?;
@@ -194,6 +200,7 @@ impl Session {
             if !query.is_view {
                 plain_views::expand(context, &mut syntax, None).await?;
             }
+            has_wildcard = crate::widening::has_wildcard(&syntax);
             let planner = match rules {
                 Semantics::V1 => self.engine.context(UTC)?,
                 _ => {
@@ -255,10 +262,16 @@ impl Session {
         if !query.is_view && !query.is_scheduled {
             semantics::time_formats::check_durations(&plan)?;
         }
-        numerals::warn(context, &plan, &tables)?;
+        numerals::check(context, &plan, &tables)?;
         let read_only = SQLOptions::new().with_allow_ddl(false).with_allow_dml(false);
         read_only.with_allow_statements(false).verify_plan(&plan)?;
-        Ok(Planned { plan: result_columns::present(plan, query)?, tables, state, semantics: rules })
+        Ok(Planned {
+            plan: result_columns::present(plan, query)?,
+            tables,
+            state,
+            semantics: rules,
+            has_wildcard,
+        })
     }
 
     /// Runs `SHOW TABLES`.
@@ -294,7 +307,7 @@ impl Session {
         let table = catalog::resolve(context, name, false).await?;
         let memory = self.memory("SUBSCRIBE");
         let batches = subscription::start(context, table, memory).await?;
-        Ok(Rows { batches, context: Arc::clone(context), is_endless: true })
+        Ok(Rows { held: VecDeque::new(), batches, context: Arc::clone(context), is_endless: true })
     }
 
     /// An empty share of the memory limit, for the statement `purpose`.
@@ -373,13 +386,14 @@ impl Planned {
         Ok(self)
     }
 
-    /// Starts the query.
-    pub async fn run(self, context: &Arc<StatementContext>) -> Result<Rows> {
+    /// Starts the query with the types that it has.
+    pub(crate) async fn run(&self, context: &Arc<StatementContext>) -> Result<Rows> {
         if !context.settings().accepts_lost_records {
-            Box::pin(crate::lost_rows::check_versions(context, &self)).await?;
+            Box::pin(crate::lost_rows::check_versions(context, self)).await?;
         }
         let physical = self.state.create_physical_plan(&self.plan).await?;
         Ok(Rows {
+            held: VecDeque::new(),
             batches: execute_stream(physical, self.state.task_ctx())?,
             context: Arc::clone(context),
             is_endless: false,
@@ -391,7 +405,12 @@ impl Rows {
     /// A result that is already complete.
     pub fn of_batch(context: &Arc<StatementContext>, batch: RecordBatch) -> Self {
         let batches = RecordBatchStreamAdapter::new(batch.schema(), stream::iter([Ok(batch)]));
-        Self { batches: Box::pin(batches), context: Arc::clone(context), is_endless: false }
+        Self {
+            held: VecDeque::new(),
+            batches: Box::pin(batches),
+            context: Arc::clone(context),
+            is_endless: false,
+        }
     }
 
     /// A result with only text columns.
@@ -408,9 +427,19 @@ impl Rows {
         Ok(Self::of_batch(context, RecordBatch::try_from_iter_with_nullable(columns)?))
     }
 
+    /// Replaces the stream, which has ended and must not be polled again.
+    pub(crate) fn end(&mut self) {
+        self.batches = Box::pin(RecordBatchStreamAdapter::new(self.schema(), stream::empty()));
+    }
+
     /// The columns of the result.
     pub fn schema(&self) -> SchemaRef {
         self.batches.schema()
+    }
+
+    /// Whether a record has widened the types with which the query was planned.
+    pub fn is_widened(&self) -> bool {
+        self.context.findings.lock().repetitions > 0
     }
 
     /// Whether the result never completes, so that each batch must be delivered at once.
@@ -427,7 +456,11 @@ impl Rows {
     ///
     /// An endless result has an empty batch whenever there is a new warning.
     pub async fn next(&mut self) -> Result<Option<RecordBatch>> {
-        let Self { batches, context, is_endless } = self;
+        let Self { held, batches, context, is_endless } = self;
+        if let Some(batch) = held.pop_front() {
+            return Ok(Some(batch));
+        }
+
         let schema = batches.schema();
         let next = context.within_timeout(async { Ok(batches.try_next().await?) });
         tokio::select! {

@@ -19,6 +19,7 @@ use keld_transport::timer;
 use crate::decode::RecordDecoder;
 use crate::scan::RangeReader;
 use crate::table::{RowSource, TableSpec};
+use crate::types::from_json::Inference;
 use crate::{ErrorKind, OffsetRange, Result, StatementContext};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -58,6 +59,12 @@ pub(crate) async fn start(
             .error(format!("{} is a plain view, which has no changes to subscribe to", table.name))
             .with_hint("make it a stream or a materialized view"));
     }
+
+    // The columns of an endless result cannot change, so one that has had only nulls is text.
+    let mut inference = Inference::default();
+    inference.add(table.columns.clone());
+    let table =
+        if table.is_declared { table } else { TableSpec { columns: inference.finish(), ..table } };
 
     let columns = if table.hides_metadata() { table.columns.len() } else { usize::MAX };
     let mut fields: Vec<FieldRef> = vec![Arc::new(Field::new("_diff", DataType::Int64, false))];

@@ -1,6 +1,6 @@
 //! A topic as a table.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{Field, Schema, SchemaRef};
@@ -75,6 +75,12 @@ pub struct TableSpec {
     /// The text columns in which the sample had only numbers.
     #[serde(skip)]
     pub numeral_columns: Vec<String>,
+    /// The paths of the fields that are text because they have both numbers and other values.
+    #[serde(skip)]
+    pub mixed_fields: BTreeSet<String>,
+    /// Whether a stream writes the topic, so that the columns widen with the stream's.
+    #[serde(skip)]
+    pub is_stream_output: bool,
 }
 
 /// The records of a topic that are the rows of its table.
@@ -166,6 +172,21 @@ impl TableSpec {
     /// The part of a value's `types` that the columns describe.
     pub(crate) fn row_types<'t>(&self, types: &'t TypeTree) -> &'t TypeTree {
         if self.is_debezium { types.field("after") } else { types }
+    }
+
+    /// Whether a record can widen the columns. Only `CREATE TABLE` fixes them.
+    pub fn may_widen(&self) -> bool {
+        !self.is_declared || self.rows == RowSource::View || self.is_stream_output
+    }
+
+    /// Widens the columns so that they also hold the values of `others`.
+    pub(crate) fn widen(&mut self, others: Vec<Column>) {
+        crate::types::widen_fields(&mut self.columns, others);
+    }
+
+    /// Keeps the types that `earlier`, a description of the same records, had widened.
+    pub fn keep_types(&mut self, earlier: &Self) {
+        crate::types::keep_types(&mut self.columns, &earlier.columns);
     }
 
     /// Whether `*` leaves out metadata columns. It keeps them if the table has nothing else.

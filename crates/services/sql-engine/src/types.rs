@@ -62,7 +62,7 @@ pub struct Column {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum ColumnType {
-    /// Only nulls were seen. The column is read as text.
+    /// Only nulls were seen. The column is text until a value shows its type.
     Unknown,
     /// `true` or `false`.
     Boolean,
@@ -233,16 +233,31 @@ impl ColumnType {
         matches!(self, Self::Date | Self::Timestamp | Self::Decimal(..))
     }
 
+    /// Whether this is a `bigint`, a decimal or a double.
+    pub fn is_number(&self) -> bool {
+        matches!(self, Self::BigInt | Self::Decimal(..) | Self::Double)
+    }
+
+    /// Like [`Self::widen`], but adds no field, and changes nothing where only text would hold both.
+    fn keep(&mut self, earlier: &Self) {
+        match (self, earlier) {
+            (Self::Struct(fields), Self::Struct(earlier)) => keep_types(fields, earlier),
+            (Self::List(item), Self::List(earlier)) => item.keep(earlier),
+            (own, _) => {
+                let mut wider = own.clone();
+                wider.widen(earlier.clone());
+                if wider != Self::Text || *own == Self::Unknown {
+                    *own = wider;
+                }
+            }
+        }
+    }
+
     /// Widens this type so that it also holds the values of `other`.
     pub(crate) fn widen(&mut self, other: Self) {
         *self = match (std::mem::replace(self, Self::Unknown), other) {
             (Self::Struct(mut fields), Self::Struct(others)) => {
-                for other in others {
-                    match fields.iter_mut().find(|field| field.name == other.name) {
-                        Some(field) => field.column_type.widen(other.column_type),
-                        None => fields.push(other),
-                    }
-                }
+                widen_fields(&mut fields, others);
                 Self::Struct(fields)
             }
             (Self::List(mut item), Self::List(other)) => {
@@ -273,6 +288,41 @@ impl ColumnType {
             (unknown @ Self::Unknown, sampled) => *unknown = sampled,
             _ => {}
         }
+    }
+}
+
+/// Applies [`ColumnType::widen`] to the fields of a row.
+pub(crate) fn widen_fields(fields: &mut Vec<Column>, others: Vec<Column>) {
+    for other in others {
+        match fields.iter_mut().find(|field| field.name == other.name) {
+            Some(field) => field.column_type.widen(other.column_type),
+            None => fields.push(other),
+        }
+    }
+}
+
+/// Applies [`ColumnType::keep`] to the fields of a row.
+pub(crate) fn keep_types(fields: &mut [Column], earlier: &[Column]) {
+    for field in fields {
+        if let Some(earlier) = earlier.iter().find(|it| it.name == field.name) {
+            field.column_type.keep(&earlier.column_type);
+        }
+    }
+}
+
+/// Gives the fields that have had only nulls the types that they have in `later`.
+pub fn type_nulls(fields: &mut [Column], later: &[Column]) {
+    fn set(own: &mut ColumnType, later: &ColumnType) {
+        match (own, later) {
+            (ColumnType::Struct(fields), ColumnType::Struct(later)) => type_nulls(fields, later),
+            (ColumnType::List(item), ColumnType::List(later)) => set(item, later),
+            (own @ ColumnType::Unknown, _) => own.clone_from(later),
+            _ => {}
+        }
+    }
+
+    for (field, later) in fields.iter_mut().zip(later) {
+        set(&mut field.column_type, &later.column_type);
     }
 }
 

@@ -1,5 +1,6 @@
 //! Compiles a logical plan into a `keld-streams` topology.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +17,7 @@ use datafusion::logical_expr::{
 use datafusion::physical_expr::PhysicalExpr;
 use keld_sql_engine::definitions::View;
 use keld_sql_engine::table::RowSource;
-use keld_sql_engine::types::Column;
+use keld_sql_engine::types::{Column, ColumnType};
 use keld_sql_engine::{ErrorKind, Planned, Result, Semantics, StatementContext, TopicTable};
 use keld_streams::{BatchOutput, Topology};
 
@@ -31,6 +32,7 @@ use flow::{Flow, TopicStream, Upstream};
 use prepare::unsupported;
 pub(crate) use sink::{OutputRecord, Sink};
 use time_roles::{TimeRole, role_of};
+pub(crate) use wider_types::continued_arguments;
 
 mod aggregates;
 mod event_fields;
@@ -51,6 +53,7 @@ mod session_aggregates;
 mod sink;
 mod temporal_joins;
 mod time_roles;
+mod wider_types;
 mod window_functions;
 
 /// The first word of a layout, with the semantics of such views. Add a
@@ -137,6 +140,8 @@ pub(crate) struct Compiled {
     pub(crate) layout: String,
     /// The expressions that give the state its meaning, of which the layout has only the types.
     pub(crate) state_expressions: Vec<String>,
+    /// The type of the argument of each aggregate call.
+    pub(crate) arguments: Vec<ColumnType>,
     pub(crate) has_windows: bool,
     /// The most event time for which windows and joins hold a row, besides the grace period.
     pub(crate) hold_ms: i64,
@@ -167,6 +172,9 @@ struct Compiler<'t, 's> {
     /// The aggregations so far, if a repeated one is computed only once.
     shared_aggregates: Option<Vec<(Aggregate, Flow<'t>)>>,
     field_reads: FieldReads,
+    /// The arguments of the aggregate calls so far, and those with which their state began.
+    arguments: RefCell<Vec<ColumnType>>,
+    first_arguments: Vec<ColumnType>,
     grace_ms: i64,
     time_field: Option<String>,
     keep_ms: Option<i64>,
@@ -215,6 +223,8 @@ pub(crate) fn compile(
         has_panes: !is_before_v7,
         shared_aggregates: None,
         field_reads: FieldReads::default(),
+        arguments: RefCell::default(),
+        first_arguments: view.first_arguments.clone(),
         grace_ms: view.grace_ms,
         time_field: view.time_field.clone(),
         keep_ms: view.keep_ms,
@@ -270,6 +280,7 @@ pub(crate) fn compile(
     if !view.skips_bad_records() {
         guard.stop_at_bad_records(&topology);
     }
+    let arguments = compiler.arguments.take();
     let alignment_ms = match compiler.alignments_ms[..] {
         [only] if compiler.stages.len() == 1 => only,
         _ => 1,
@@ -289,6 +300,7 @@ pub(crate) fn compile(
         stages,
         layout,
         state_expressions: prepare::state_expressions(&plan, false),
+        arguments,
         has_windows,
         hold_ms,
         initial,

@@ -4,6 +4,7 @@ pub(crate) mod accumulator;
 pub(crate) mod aggregate;
 mod exact_sum;
 pub(crate) mod expiry;
+pub(crate) mod finer_numbers;
 mod input_checks;
 pub(crate) mod input_guard;
 pub(crate) mod interval_join;

@@ -29,6 +29,7 @@ mod tolerance;
 mod topic_configs;
 mod wait;
 mod warnings;
+mod widening;
 
 pub(crate) use complete_inputs::lost_records;
 pub(crate) use correction::correct;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use datafusion::common::ParamValues;
 use keld_sql_engine::statement::{Name, Query, Statement, TransactionCommand};
 use keld_sql_engine::table::Tables;
 use keld_sql_engine::{ErrorKind, Planned, Result, Rows, Session, SqlError, StatementContext};
@@ -69,10 +70,11 @@ pub(crate) fn rename_refusal(name: &Name) -> SqlError {
 
 /// Starts a planned query, with warnings about the views that it reads.
 pub(crate) async fn run_query(
+    session: &mut Session,
     indexes: Option<&Indexes>,
     context: &Arc<StatementContext>,
     query: &Query,
-    mut planned: Planned,
+    (mut planned, values): (Planned, Option<&ParamValues>),
 ) -> Result<Rows> {
     if let Some(indexes) = indexes {
         indexes.shared.offer(context, &mut planned);
@@ -80,7 +82,7 @@ pub(crate) async fn run_query(
     if !query.is_catalog() {
         keld_sql_views::warn_about_views(context, &planned.tables).await;
     }
-    planned.run(context).await
+    Box::pin(session.start(context, query, &mut planned, values)).await
 }
 
 impl Executor {
@@ -141,7 +143,8 @@ impl Executor {
         Ok(match statement {
             Statement::Query(query) => {
                 let planned = session.plan(context, query, &Tables::new()).await?;
-                Response::Rows(run_query(self.indexes.as_ref(), context, query, planned).await?)
+                let indexes = self.indexes.as_ref();
+                Response::Rows(run_query(session, indexes, context, query, (planned, None)).await?)
             }
             Statement::CopyOut(_) => {
                 return Err(ErrorKind::Unsupported

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use datafusion::arrow::array::{AsArray as _, RecordBatch};
 use datafusion::arrow::datatypes::{Int64Type, Schema, TimestampMicrosecondType};
-use datafusion::common::ScalarValue;
+use datafusion::common::{ParamValues, ScalarValue};
 use keld_client::TopicName;
 use keld_sql_engine::json_rows::JsonRows;
 use keld_sql_engine::statement::{self, Query, Statement};
@@ -63,7 +63,13 @@ impl KeyQuery {
     pub(crate) async fn new(executor: &mut Executor, topic: &str) -> Result<Self> {
         // A valid name has no quotes.
         topic.parse::<TopicName>().map_err(|error| ErrorKind::Invalid.error(error.to_string()))?;
-        let context = executor.session.begin();
+        let mut context = executor.session.begin();
+        // A record can be shown as it is stored, so a lookup needs no ACL for the declarations.
+        if context.definitions().await.is_err_and(|error| error.kind == ErrorKind::Denied) {
+            let mut settings = executor.session.settings.clone();
+            settings.set("definitions", Some("off"))?;
+            context = executor.session.with_settings(settings).begin();
+        }
         let from = format!("FROM latest(\"{topic}\")");
         let all = parse(&format!("SELECT * {from}"))?;
         let planned = executor.session.plan(&context, &all, &Tables::new()).await?;
@@ -133,9 +139,10 @@ impl KeyQuery {
         let planned = executor.session.plan(context, &self.query, &self.tables).await?;
         let indexes = executor.indexes.as_ref();
         self.compiled.note(indexes, context, &self.query, &planned, &values).await;
-        context
-            .within_timeout(run_query(indexes, context, &self.query, planned.bind(values)?))
-            .await
+        let values = ParamValues::from(values);
+        let planned = (planned.bind(values.clone())?, Some(&values));
+        let running = run_query(&mut executor.session, indexes, context, &self.query, planned);
+        context.within_timeout(running).await
     }
 
     fn add_row(&self, report: &mut KeyReport, batch: &RecordBatch) -> Result<()> {
@@ -146,8 +153,12 @@ impl KeyQuery {
         report.offset = number(1);
         report.timestamp_ms = times.and_then(|it| it.iter().next()?).map(|micros| micros / 1000);
 
-        let fields = batch.schema_ref().fields().iter().skip(POSITION_COLUMNS).zip(&self.fields);
-        let fields: Vec<_> = fields.map(|(it, name)| it.as_ref().clone().with_name(name)).collect();
+        // The record may have more fields than the sample had.
+        let fields = batch.schema_ref().fields().iter().skip(POSITION_COLUMNS).enumerate();
+        let fields = fields.map(|(index, it)| {
+            it.as_ref().clone().with_name(self.fields.get(index).unwrap_or(it.name()))
+        });
+        let fields: Vec<_> = fields.collect();
         let columns = batch.columns()[POSITION_COLUMNS..].to_vec();
         let row = RecordBatch::try_new(Arc::new(Schema::new(fields)), columns)?;
 

@@ -12,7 +12,7 @@ use keld_schemas::{Detail, Origin, Schema, TypeTree, Zone};
 
 use super::captured_table::CapturedTable;
 use super::sample::is_from_pipe;
-use crate::decode::{JsonTypes, RecordDecoder, envelope};
+use crate::decode::{JsonTypes, RecordDecoder, TypeSearch, Widening, envelope};
 use crate::table::TableSpec;
 use crate::types::from_tree::{SqlType, TypedField, typed_fields};
 use crate::types::{
@@ -175,6 +175,7 @@ fn change_types(
             && !table.is_declared
             && let Some(kept) = type_at(&table.columns, &path)
         {
+            table.mixed_fields.extend(change.0.is_number().then(|| path.clone()));
             context.progress().notice(format!(
                 "column {} of topic {} is read as {kept}, because some values do not fit its \
                  source type {}",
@@ -221,9 +222,24 @@ fn try_changes(
             RecordDecoder::new(&Arc::new(table.clone()), &projection, context.schemas())?;
         Ok(sample.iter().filter(|record| decoder.push(0, record).is_err()).count())
     };
-    let new_failures = failures(&changed)?;
+    let mut new_failures = failures(&changed)?;
+    if new_failures > 0 {
+        // A `numeric` without a scale can have any number of places.
+        let mut search = TypeSearch::new(
+            &Arc::new(changed),
+            &projection,
+            context.schemas(),
+            Widening::default(),
+        )?;
+        for record in sample {
+            search.add(record)?;
+        }
+        changed = TableSpec::clone(search.table());
+        new_failures = failures(&changed)?;
+    }
     let fits = new_failures == 0 || new_failures <= failures(table)?;
     if fits {
+        changed.mixed_fields.retain(|path| !changes.contains_key(path));
         *table = changed;
     }
     Ok(fits)

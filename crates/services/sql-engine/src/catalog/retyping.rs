@@ -9,7 +9,7 @@ use crate::{Result, StatementContext};
 /// How far [`retyped`] follows a table.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Retyping {
-    /// No column is added, and a sample can only make integers doubles.
+    /// No column is added, and a sample changes no type.
     KnownColumns,
     /// New columns are added too.
     AllColumns,
@@ -58,6 +58,9 @@ pub async fn retyped(
 
     // A sample can miss a field, or have only nulls or whole numbers in it.
     let is_sampled = now.is_plain_json() && !now.is_debezium;
+    if now.is_plain_json() && now.source_columns.is_empty() {
+        now.keep_types(old);
+    }
     let mut found = std::mem::take(&mut now.columns);
     for column in &old.columns {
         let position = found.iter().position(|it| it.name == column.name);
@@ -69,7 +72,6 @@ pub async fn retyped(
             }
             (_, Some(current)) if !is_sampled => current,
             (_, None) if !is_sampled => continue,
-            (ColumnType::BigInt, Some(ColumnType::Double)) => ColumnType::Double,
             (_, Some(current)) if how == Retyping::AllColumns && current != ColumnType::Text => {
                 current
             }

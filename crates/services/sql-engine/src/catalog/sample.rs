@@ -12,8 +12,8 @@ use crate::decode::{JsonTypes, RecordPart, envelope, without_byte_order_mark};
 use crate::scan::RangeReader;
 use crate::table::TableSpec;
 use crate::types::from_json::Inference;
-use crate::types::{complete, from_tree};
-use crate::{ErrorKind, OffsetRange, Result, StatementContext};
+use crate::types::{ColumnType, complete, from_tree};
+use crate::{ErrorKind, OffsetRange, Result, Semantics, StatementContext};
 
 const PARTITIONS_MAX: usize = 16;
 
@@ -67,7 +67,9 @@ pub(super) async fn infer(
     let mut json_types = JsonTypes::default();
     let wants_types = context.settings().has_source_types();
     // Outside `latest()`, the times of Keld's change events are counts, with or without a header.
-    let reads_headers = is_latest || !is_from_pipe(&records);
+    let has_source = is_from_pipe(&records);
+    let reads_headers = is_latest || !has_source;
+    let wants_decimals = !has_source && context.settings().semantics() >= Semantics::V6;
     for record in &records {
         let Some(value) = RecordPart::value(record) else { continue };
         if let Ok(wire) = schemas.split(value) {
@@ -93,6 +95,7 @@ pub(super) async fn infer(
             &TypeTree::Unknown
         };
         table.has_record_types |= !types.is_uniform();
+        plain.has_decimals = wants_decimals && payload.is_none();
         let is_object = plain.add_typed(payload.unwrap_or(json), types);
         *(if is_object { &mut objects } else { &mut others }) += 1;
     }
@@ -120,6 +123,10 @@ pub(super) async fn infer(
         }
     }
     table.has_registry_values = !described.is_empty();
+    // Elsewhere a schema or a source may give the type of a field that has only nulls.
+    let is_typed =
+        table.has_registry_values || table.has_connect_envelope || table.has_record_types;
+    let nulls = if is_typed || has_source { ColumnType::Text } else { ColumnType::Unknown };
     let mut all = Inference::default();
     let sampled = beside_schema.finish();
     for mut columns in described {
@@ -128,9 +135,10 @@ pub(super) async fn infer(
     }
     // A few objects among mostly other values, as in a text log, do not make columns.
     if objects >= others {
-        all.add(plain.finish());
+        table.mixed_fields = plain.resolve_numbers();
+        all.add(plain.finish_with(&nulls));
     }
-    table.columns = all.finish();
+    table.columns = all.finish_with(&nulls);
     if let Some(message) = message {
         table.mark_message_widths(&message);
     }

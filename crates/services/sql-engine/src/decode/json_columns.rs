@@ -2,7 +2,7 @@
 //!
 //! Arrow's own builders cannot take back a row, which skipping a bad record needs.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::mem::take;
 use std::ops::Range;
 use std::sync::Arc;
@@ -15,23 +15,28 @@ use datafusion::arrow::buffer::{NullBuffer, OffsetBuffer};
 use datafusion::arrow::datatypes::Field;
 use datafusion::arrow::error::ArrowError;
 use jiter::{Jiter, JiterError, NumberInt, Peek};
-use keld_schemas::{Leaf, TypeTree};
+use keld_schemas::{Leaf, LogicalType, TimeUnit, TypeTree, UnlikelyTime};
 
-use super::object_shape::{ObjectShape, simple_integer, simple_length};
+use super::object_shape::{ObjectShape, simple_decimal, simple_integer, simple_length};
+use super::type_search::Misfit;
 use crate::table::Encodings;
-use crate::types::{Column, ColumnType, PATH_SEPARATOR, UTC, scalars};
+use crate::types::{Column, ColumnType, PATH_SEPARATOR, PRECISION_MAX, UTC, scalars};
 
 mod encoded;
+mod errors;
 pub(super) mod typed;
+
+use errors::{DecodeError, excerpt};
 
 /// Up to this number of columns, comparing names is faster than hashing them.
 const LINEAR_SEARCH_MAX: usize = 24;
-const UNKNOWN_FIELDS_MAX: usize = 10;
-const QUOTED_CHARS_MAX: usize = 60;
 
 /// The years 0 to 9999, in days and in milliseconds since the epoch.
 const DAYS: Range<i64> = -719_528..2_932_897;
 const MILLIS: Range<i64> = -62_167_219_200_000..253_402_300_800_000;
+
+/// The unit of a number in a timestamp column, unless its record or its source has another.
+const PLAIN_TIME: LogicalType = LogicalType::Timestamp(TimeUnit::Millis);
 
 /// Builds one array per column from JSON objects.
 #[derive(Debug)]
@@ -40,17 +45,21 @@ pub struct JsonColumns {
     positions: HashMap<String, usize>,
     rows: usize,
     shape: ObjectShape,
-    /// The first names of skipped fields, if the caller wants to know them.
-    unknown: Option<BTreeSet<String>>,
+    /// Whether a field without a column is an error.
+    reports_fields: bool,
+    /// The cause of the last error, if a wider type would avoid it.
+    pub(super) misfit: Option<Misfit>,
 }
 
 /// How all columns of a table read their values.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct ColumnRules {
-    /// Whether the skipped fields of structs are remembered.
+    /// Whether an unknown field of a struct is an error.
     pub(super) reports_fields: bool,
     /// Whether a typed value may lose digits or its time of day. Only a declaration asks for that.
     pub(super) may_round: bool,
+    /// Whether the types are a guess, so that no value is changed to fit its column.
+    pub(super) may_widen: bool,
     /// Whether a record's own types apply to text columns. A table that was described without such
     /// types keeps its texts.
     pub(super) converts_texts: bool,
@@ -79,24 +88,13 @@ enum Values {
     Struct(JsonColumns),
 }
 
-enum DecodeError {
-    Json(JiterError),
-    Mismatch { path: String, value: String, expected: String },
-}
-
-impl From<JiterError> for DecodeError {
-    fn from(error: JiterError) -> Self {
-        Self::Json(error)
-    }
-}
-
 impl JsonColumns {
     /// Creates empty columns.
     pub fn new(columns: &[Column]) -> Self {
         Self::with_rules(columns, ColumnRules::default(), false)
     }
 
-    /// Like [`new`](Self::new). With `reports_fields`, it remembers the skipped top-level fields.
+    /// Like [`new`](Self::new). With `reports_fields`, an unknown top-level field is an error.
     pub(super) fn with_rules(columns: &[Column], rules: ColumnRules, reports_fields: bool) -> Self {
         let builder = |it: &Column| ColumnBuilder::new(&it.name, &it.column_type, rules);
         Self {
@@ -104,7 +102,8 @@ impl JsonColumns {
             positions: columns.iter().map(|it| it.name.clone()).zip(0..).collect(),
             rows: 0,
             shape: ObjectShape::default(),
-            unknown: reports_fields.then(BTreeSet::new),
+            reports_fields,
+            misfit: None,
         }
     }
 
@@ -142,10 +141,7 @@ impl JsonColumns {
             .and_then(|end| parser.finish().map(|()| end).map_err(Into::into));
         let decoded = decoded
             .map(|end| learned.into_iter().for_each(|json| self.shape.complete(&json[end..])));
-        decoded.map_err(|error| {
-            self.truncate(rows);
-            error.message()
-        })
+        decoded.map_err(|error| self.reject(rows, error))
     }
 
     /// Appends a row of nulls.
@@ -160,25 +156,12 @@ impl JsonColumns {
         self.columns.iter_mut().map(ColumnBuilder::finish).collect()
     }
 
-    /// The paths of skipped fields.
-    pub(super) fn unknown_fields(&self) -> Vec<String> {
-        let nested = self.columns.iter().flat_map(|column| {
-            let mut inner = column;
-            while let Values::List(_, items) = &inner.values {
-                inner = items;
-            }
-            let Values::Struct(fields) = &inner.values else { return Vec::new() };
-            fields.unknown_fields().iter().map(|it| format!("{}.{it}", column.name)).collect()
-        });
-        self.unknown.iter().flatten().cloned().chain(nested).take(UNKNOWN_FIELDS_MAX).collect()
-    }
-
     /// Returns `None` if the object has another shape or any fault, which the full parser then finds.
     fn push_known_shape(&mut self, json: &[u8], types: Option<&TypeTree>) -> Option<()> {
         let Self { shape, columns, rows, .. } = self;
         shape.walk(json, |rest, position| {
             let length = match position {
-                Some(position) => columns[position].set_simple_integer(*rows, rest),
+                Some(position) => columns[position].set_simple_number(*rows, rest),
                 None => simple_length(rest),
             };
             if length.is_some() {
@@ -208,6 +191,13 @@ impl JsonColumns {
         let (mut key, mut end) = (parser.known_object()?, 0);
         while let Some(name) = key {
             let position = self.position(name);
+            if position.is_none() && self.reports_fields {
+                let name = name.to_owned();
+                let peek = parser.peek()?;
+                let start = parser.current_index();
+                parser.known_skip(peek)?;
+                return Err(DecodeError::unknown_field(&name, parser.slice_to_current(start)));
+            }
             let peek = parser.peek()?;
             if let Some(json) = learned {
                 self.shape.add_value(&json[end..parser.current_index()], position);
@@ -223,20 +213,14 @@ impl JsonColumns {
         Ok(end)
     }
 
-    /// The column of the field `name`. A field without one is remembered, if that is wanted.
+    /// The column of the field `name`.
     #[inline]
-    fn position(&mut self, name: &str) -> Option<usize> {
-        let position = if self.columns.len() <= LINEAR_SEARCH_MAX {
+    fn position(&self, name: &str) -> Option<usize> {
+        if self.columns.len() <= LINEAR_SEARCH_MAX {
             self.columns.iter().position(|column| column.name == name)
         } else {
             self.positions.get(name).copied()
-        };
-        if let (None, Some(unknown)) = (position, &mut self.unknown)
-            && unknown.len() < UNKNOWN_FIELDS_MAX
-        {
-            unknown.insert(name.chars().take(QUOTED_CHARS_MAX).collect());
         }
-        position
     }
 
     fn end_row(&mut self) {
@@ -249,24 +233,6 @@ impl JsonColumns {
     fn truncate(&mut self, rows: usize) {
         self.rows = rows;
         self.columns.iter_mut().for_each(|column| column.truncate(rows));
-    }
-}
-
-impl DecodeError {
-    fn message(self) -> String {
-        match self {
-            Self::Json(error) => format!("the value is not valid JSON: {error}"),
-            Self::Mismatch { path, value, expected } => {
-                format!("field {path} is {value}, which does not fit the type {expected}")
-            }
-        }
-    }
-
-    fn within(mut self, field: &str) -> Self {
-        if let Self::Mismatch { path, .. } = &mut self {
-            *path = if path.is_empty() { field.to_owned() } else { format!("{field}.{path}") };
-        }
-        self
     }
 }
 
@@ -323,15 +289,25 @@ impl ColumnBuilder {
         self.push(parser, peek, types).map_err(|error| error.within(&self.name))
     }
 
-    /// Like [`Self::set`], if this is a `bigint` and `json` starts with a short integer. Returns
-    /// the integer's length.
-    fn set_simple_integer(&mut self, row: usize, json: &[u8]) -> Option<usize> {
-        let (Values::Integers(values), ColumnType::BigInt) = (&mut self.values, &self.column_type)
-        else {
-            return None;
+    /// Like [`Self::set`], if this is a `bigint` or a decimal and `json` starts with a short number
+    /// that fits. Returns the number's length.
+    fn set_simple_number(&mut self, row: usize, json: &[u8]) -> Option<usize> {
+        let length = match (&mut self.values, &self.column_type) {
+            (Values::Integers(values), ColumnType::BigInt) if values.len() == row => {
+                let (value, length) = simple_integer(json)?;
+                values.push(value);
+                length
+            }
+            // A plain number means itself in every encoding of a decimal.
+            (Values::Decimals(values), ColumnType::Decimal(PRECISION_MAX, scale))
+                if values.len() == row =>
+            {
+                let (value, length) = simple_decimal(json, *scale)?;
+                values.push(value);
+                length
+            }
+            _ => return None,
         };
-        let (value, length) = simple_integer(json).filter(|_| values.len() == row)?;
-        values.push(value);
         self.is_valid.push(true);
         Some(length)
     }
@@ -372,14 +348,6 @@ impl ColumnBuilder {
         Ok(())
     }
 
-    fn mismatch(&self, value: &[u8]) -> DecodeError {
-        DecodeError::Mismatch {
-            path: String::new(),
-            value: excerpt(value),
-            expected: self.column_type.to_string(),
-        }
-    }
-
     /// Returns `None` if the value does not fit the column.
     fn push_value(
         &mut self,
@@ -387,7 +355,12 @@ impl ColumnBuilder {
         peek: Peek,
         types: Option<&TypeTree>,
     ) -> Result<Option<()>, DecodeError> {
+        let may_widen = self.rules.may_widen;
         Ok(match (&mut self.values, &self.column_type) {
+            (Values::Integers(values), ColumnType::Date) if may_widen && peek == Peek::String => {
+                let day = Some(parser.known_str()?).filter(|text| !text.contains(':'));
+                day.and_then(scalars::date).map(|days| values.push(days.into()))
+            }
             (Values::Integers(values), column_type) => {
                 integer(parser, peek, column_type)?.map(|value| values.push(value))
             }
@@ -400,6 +373,7 @@ impl ColumnBuilder {
             }
             (Values::Decimals(values), ColumnType::Decimal(precision, scale)) => {
                 scalar(parser, peek)?
+                    .filter(|text| !may_widen || scalars::places(text) <= i64::from(*scale))
                     .and_then(|text| scalars::decimal(text, *precision, *scale))
                     .map(|value| values.push(value))
             }
@@ -408,6 +382,7 @@ impl ColumnBuilder {
                 decoded.and_then(|decoded| append(offsets, bytes, &decoded))
             }
             (Values::Bytes(..), ColumnType::Bytes) => None,
+            (Values::Bytes(..), ColumnType::Unknown) if may_widen => None,
             (Values::Bytes(offsets, bytes), _) if peek == Peek::String => {
                 append(offsets, bytes, parser.known_str()?.as_bytes())
             }
@@ -421,7 +396,9 @@ impl ColumnBuilder {
                 let mut next = parser.known_array()?;
                 let mut index = 0;
                 while let Some(peek) = next {
-                    items.push(parser, peek, types.map(|it| it.item(index)))?;
+                    items
+                        .push(parser, peek, types.map(|it| it.item(index)))
+                        .map_err(DecodeError::in_list)?;
                     index += 1;
                     next = parser.array_step()?;
                 }
@@ -518,12 +495,12 @@ fn integer(parser: &mut Jiter<'_>, peek: Peek, of: &ColumnType) -> Result<Option
                 Ok(NumberInt::Int(number)) => Some(number),
                 _ => std::str::from_utf8(text).ok().and_then(scalars::integer),
             };
-            // Dates and timestamps outside the years 0 to 9999 mean that the unit is another one.
+            // An unlikely date or time means that the unit is another one.
             match of {
                 ColumnType::Date => number.filter(|days| DAYS.contains(days)),
-                ColumnType::Timestamp => {
-                    number.filter(|millis| MILLIS.contains(millis)).map(|millis| millis * 1000)
-                }
+                ColumnType::Timestamp => number
+                    .filter(|millis| UnlikelyTime::check(PLAIN_TIME, *millis).is_ok())
+                    .map(|millis| millis * 1000),
                 _ => number,
             }
         }
@@ -546,78 +523,5 @@ fn append(offsets: &mut Vec<i32>, bytes: &mut Vec<u8>, value: &[u8]) -> Option<(
     Some(())
 }
 
-/// The start of a value, for an error message.
-fn excerpt(value: &[u8]) -> String {
-    let start = String::from_utf8_lossy(&value[..value.len().min(QUOTED_CHARS_MAX)]);
-    let more = if value.len() > QUOTED_CHARS_MAX { "…" } else { "" };
-    format!("{}{more}", start.replace(char::is_control, "\u{fffd}"))
-}
-
 #[cfg(test)]
-mod tests {
-    use datafusion::arrow::util::display::array_value_to_string;
-
-    use super::*;
-    use crate::types::FieldEncoding;
-
-    #[test]
-    fn a_known_shape_does_not_change_the_result_of_any_damaged_object() {
-        let valid = br#"{"s": "a long string", "n": -10.5, "skipped": -0.25, "t": "a long string", "u": [1], "j": 7, "i": -120, "j": 999999999999999999 }"#;
-        let selected = [
-            Column::new("s", ColumnType::Text),
-            Column::new("n", ColumnType::Double),
-            Column::new("i", ColumnType::BigInt),
-            Column::new("j", ColumnType::BigInt),
-        ];
-        for (index, byte) in
-            (0..valid.len()).flat_map(|it| b"\"\\\n0-.e ,}\xc3".map(|byte| (it, byte)))
-        {
-            let mut damaged = *valid;
-            damaged[index] = byte;
-            let (mut fresh, mut trained) =
-                (JsonColumns::new(&selected), JsonColumns::new(&selected));
-            trained.push(valid).unwrap();
-            trained.finish().unwrap();
-            let results =
-                [&mut fresh, &mut trained].map(|it| (it.push(&damaged), it.finish().unwrap()));
-            assert_eq!(results[0], results[1], "{}", damaged.escape_ascii());
-        }
-    }
-
-    #[test]
-    fn microseconds_are_read_in_place() {
-        let mut columns =
-            JsonColumns::new(&["us", "ms"].map(|it| Column::new(it, ColumnType::Timestamp)));
-        columns.set_encodings(&[("us".to_owned(), FieldEncoding::Micros)].into(), "");
-        columns.push(br#"{"us":7000,"ms":7}"#).unwrap();
-        columns.push(br#"{"us":9223372036825200000}"#).unwrap_err();
-        let arrays = columns.finish().unwrap();
-        assert_eq!(arrays[0].to_data(), arrays[1].to_data());
-    }
-
-    #[test]
-    fn a_bad_row_leaves_no_trace_in_nested_columns() {
-        let item = ColumnType::Struct(vec![Column::new("n", ColumnType::BigInt)]);
-        let mut columns = JsonColumns::new(&[
-            Column::new("text", ColumnType::Text),
-            Column::new("items", ColumnType::List(Box::new(item))),
-        ]);
-        columns.push(br#"{"te\u0078t":"old","text":{"a": 1},"items":[{"n":"7"},null]}"#).unwrap();
-        assert_eq!(
-            columns.push(br#"{"text":"b","items":[{"n":1},{"n":1.5}]}"#).unwrap_err(),
-            "field items.n is 1.5, which does not fit the type bigint"
-        );
-        for invalid in
-            [&br#"{"text":"c"} x"#[..], br#"{"items":[{"n":1"#, b"", b"{\"text\":\"\xff\"}"]
-        {
-            columns.push(invalid).unwrap_err();
-        }
-        columns.push(br#"{"items":[{"n":9007199254740993}]}"#).unwrap();
-        let arrays = columns.finish().unwrap();
-        let row = |row| arrays.iter().map(move |it| array_value_to_string(it, row).unwrap());
-        assert_eq!(
-            row(0).chain(row(1)).collect::<Vec<_>>(),
-            [r#"{"a": 1}"#, "[{n: 7}, ]", "", "[{n: 9007199254740993}]"]
-        );
-    }
-}
+mod tests;

@@ -94,3 +94,26 @@ pub(super) fn simple_integer(json: &[u8]) -> Option<(i64, usize)> {
     let is_whole = !matches!(json.get(end), Some(b'0'..=b'9' | b'.' | b'e' | b'E'));
     (is_valid && is_whole).then_some((if start == 0 { value } else { -value }, end))
 }
+
+/// Like [`simple_integer`], for the unscaled value of a number with at most `scale` places.
+pub(super) fn simple_decimal(json: &[u8], scale: i8) -> Option<(i128, usize)> {
+    let start = usize::from(*json.first()? == b'-');
+    let (mut value, mut end, mut point) = (0_i64, start, None);
+    for byte in json[start..].iter().take(18) {
+        match byte {
+            b'0'..=b'9' => value = value * 10 + i64::from(byte - b'0'),
+            b'.' if point.is_none() => point = Some(end),
+            _ => break,
+        }
+        end += 1;
+    }
+
+    let whole_end = point.unwrap_or(end);
+    let places = end - point.map_or(end, |it| it + 1);
+    let is_valid = (whole_end == start + 1 || (whole_end > start && json[start] != b'0'))
+        && (point.is_none() || places > 0)
+        && !matches!(json.get(end), Some(b'0'..=b'9' | b'.' | b'e' | b'E'));
+    let missing = u32::from(scale.unsigned_abs()).checked_sub(places as u32)?;
+    let value = i128::from(value) * i128::from(10_i64.checked_pow(missing)?);
+    is_valid.then_some((if start == 0 { value } else { -value }, end))
+}

@@ -155,6 +155,7 @@ fn identity(table: &TableSpec, columns: &KeyColumns) -> TableSpec {
         source_kinds: Default::default(),
         reads_local_times: false,
         numeral_columns: Vec::new(),
+        mixed_fields: Default::default(),
         ..table.clone()
     }
 }

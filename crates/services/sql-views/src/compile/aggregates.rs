@@ -205,6 +205,7 @@ impl<'t> Compiler<'t, '_> {
         let stored = match (ColumnType::of_arrow(&data_type), function) {
             (Some(stored), _) if is_ordered => Some(stored),
             (_, Function::Variance { .. }) => Some(ColumnType::Double),
+            (decimal @ Some(ColumnType::Decimal(..)), _) if name == "median" => decimal,
             (stored, Function::Percentile(_)) => stored.filter(|it| *it == ColumnType::Double),
             (Some(ColumnType::Bytes | ColumnType::List(_) | ColumnType::Struct(_)), _) => None,
             (stored, _) => stored,
@@ -223,7 +224,9 @@ impl<'t> Compiler<'t, '_> {
             }),
             false => None,
         };
+        let added_places = self.add_argument(&stored);
         let input = CallInput {
+            added_places,
             filter: call.params.filter.as_ref().map(|it| self.physical(it, schema)).transpose()?,
             argument,
             order,
@@ -240,6 +243,7 @@ impl<'t> Compiler<'t, '_> {
             shared_values: None,
             argument: stored,
             result: result.clone(),
+            added_places,
         };
         // The state of a stream's window is one record, which could not hold all values.
         if call.reads_all_values() && !self.is_materialized {

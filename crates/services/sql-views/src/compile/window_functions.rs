@@ -228,7 +228,8 @@ impl<'t> Compiler<'t, '_> {
                     codec: RowCodec::numbered(&argument.schema, "")?,
                     ignores_nulls: true,
                 };
-                let input = CallInput { filter: None, argument, order: Some(order) };
+                let input =
+                    CallInput { filter: None, argument, order: Some(order), added_places: 0 };
                 Ok((RunningCall::Lag(rows.ok_or_else(unknown)?), Some(input)))
             }
             (WindowFunctionDefinition::AggregateUDF(function), _, arguments) => {

@@ -55,6 +55,8 @@ pub(crate) struct Call {
     pub(crate) shared_values: Option<SharedValues>,
     pub(crate) argument: ColumnType,
     pub(crate) result: ColumnType,
+    /// The decimal places that the argument has gained since the state began.
+    pub(crate) added_places: u32,
 }
 
 /// The place of a call among the `DISTINCT` calls that have the same argument, and whose rows are
@@ -67,11 +69,14 @@ pub(crate) struct SharedValues {
 }
 
 /// A non-null argument. Its order is that of the SQL values.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) enum Value {
     /// An integer, a boolean, a date, a timestamp, an unscaled decimal, or [`float_order`].
     #[serde(rename = "n")]
     Number(i128),
+    /// A number and the [rest](Value::split) of its later places.
+    #[serde(rename = "f")]
+    Finer(i128, i64),
     #[serde(rename = "t")]
     Text(String),
 }
@@ -84,6 +89,9 @@ pub(crate) struct Accumulator {
     count: i64,
     #[serde(rename = "s", skip_serializing_if = "is_default")]
     sum: i128,
+    /// The sum of the rests of [`Value::Finer`].
+    #[serde(rename = "p", skip_serializing_if = "is_default")]
+    rests: i128,
     #[serde(rename = "f", skip_serializing_if = "is_default")]
     floats: ExactSum,
     #[serde(rename = "q", skip_serializing_if = "is_default")]
@@ -170,7 +178,7 @@ impl Value {
     pub(crate) fn ordered_json(&self) -> &str {
         match self {
             Self::Text(text) => text.split_once(' ').map_or("null", |(_, json)| json),
-            Self::Number(_) => "null",
+            Self::Number(_) | Self::Finer(..) => "null",
         }
     }
 
@@ -197,6 +205,7 @@ impl Call {
     fn json(&self, value: &Value) -> String {
         match (value, &self.result) {
             (Value::Text(text), _) => serde_json::Value::from(text.as_str()).to_string(),
+            (Value::Finer(..), _) => self.json(&self.restored(value)),
             (Value::Number(number), ColumnType::Boolean) => (*number != 0).to_string(),
             (Value::Number(number), ColumnType::Double) => format!("\"{:e}\"", float(*number)),
             (Value::Number(number), ColumnType::Decimal(_, scale)) => {
@@ -230,6 +239,10 @@ impl Accumulator {
             (Function::Sum | Function::Avg, Value::Number(number)) => {
                 self.sum = self.sum.wrapping_add(number.wrapping_mul(weight.into()));
             }
+            (Function::Sum | Function::Avg, Value::Finer(number, rest)) => {
+                self.sum = self.sum.wrapping_add(number.wrapping_mul(weight.into()));
+                self.rests += i128::from(*rest) * i128::from(weight);
+            }
             (Function::Variance { .. }, Value::Number(number)) => {
                 let value = float(*number);
                 self.floats.add(value, weight);
@@ -252,6 +265,7 @@ impl Accumulator {
     pub(crate) fn merge(&mut self, call: &Call, other: &Self) {
         self.count += other.count;
         self.sum = self.sum.wrapping_add(other.sum);
+        self.rests += other.rests;
         self.floats.merge(&other.floats);
         self.squares.merge(&other.squares);
         other.extreme.iter().for_each(|value| self.offer(call, value));
@@ -269,6 +283,9 @@ impl Accumulator {
         });
 
         self.summary = match call.function {
+            Function::Percentile(_) if call.argument != ColumnType::Double => {
+                decimal_median(rows.map(|it| call.restored(it))).map(|it| call.json(&it))
+            }
             Function::Percentile(fraction) => {
                 percentile(rows, fraction).map(|it| call.json(&Value::of_float(it)))
             }
@@ -300,10 +317,13 @@ impl Accumulator {
     /// The result as JSON.
     pub(crate) fn result(&self, call: &Call) -> String {
         let of_float = Value::of_float;
+        let sum = || call.joined(self.sum, self.rests);
         let value = match (call.function, &call.argument, &call.result) {
             (Function::Count, ..) => return self.count.to_string(),
             _ if self.count == 0 => None,
-            (Function::Min | Function::Max, ..) => self.extreme.clone(),
+            (Function::Min | Function::Max, ..) => {
+                self.extreme.as_ref().map(|it| call.restored(it))
+            }
             (Function::First | Function::Last, ..) => {
                 return self.extreme.as_ref().map_or("null", Value::ordered_json).to_owned();
             }
@@ -319,11 +339,11 @@ impl Accumulator {
             }
             (Function::Avg, ColumnType::Decimal(_, given), ColumnType::Decimal(_, wanted)) => {
                 let factor = i256::from(10).wrapping_pow(wanted.abs_diff(*given).into());
-                let scaled = i256::from_i128(self.sum).wrapping_mul(factor);
+                let scaled = i256::from_i128(sum()).wrapping_mul(factor);
                 Some(Value::Number(scaled.wrapping_div(self.count.into()).as_i128()))
             }
-            (Function::Avg, ..) => Some(of_float(self.sum as f64 / self.count as f64)),
-            (Function::Sum, ..) => Some(Value::Number(self.sum)),
+            (Function::Avg, ..) => Some(of_float(sum() as f64 / self.count as f64)),
+            (Function::Sum, ..) => Some(Value::Number(sum())),
         };
         value.map_or_else(|| "null".to_owned(), |value| call.json(&value))
     }
@@ -340,12 +360,21 @@ fn percentile<'v>(rows: impl Iterator<Item = &'v Value> + Clone, fraction: f64) 
     let position = fraction * rows.clone().count().checked_sub(1)? as f64;
     let mut floats = rows.skip(position as usize).filter_map(|value| match value {
         Value::Number(number) => Some(float(*number)),
-        Value::Text(_) => None,
+        Value::Finer(..) | Value::Text(_) => None,
     });
 
     let lower = floats.next()?;
     let upper = floats.next().filter(|upper| position.fract() > 0.0 && *upper != lower);
     Some(upper.map_or(lower, |upper| lower + (upper - lower) * position.fract()))
+}
+
+/// The middle of sorted decimals, in their scale.
+fn decimal_median(rows: impl Iterator<Item = Value> + Clone) -> Option<Value> {
+    let last = rows.clone().count().checked_sub(1)?;
+    match (rows.clone().nth(last / 2)?, rows.clone().nth(last.div_ceil(2))?) {
+        (Value::Number(lower), Value::Number(upper)) => Some(Value::Number(lower.midpoint(upper))),
+        _ => None,
+    }
 }
 
 /// The JSON array of [ordered](Value::ordered) values. One that is too long becomes a string, which
@@ -375,6 +404,7 @@ mod tests {
             shared_values: None,
             argument: ColumnType::Double,
             result: ColumnType::Double,
+            added_places: 0,
         };
         let mut accumulator = Accumulator::default();
         for (value, weight) in [(1e200, 1), (1e12 + 1.0, 1), (1e12 + 2.0, 1), (1e200, -1)] {

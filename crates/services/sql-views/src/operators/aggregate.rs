@@ -51,6 +51,7 @@ pub(crate) struct CallInput {
     pub(crate) filter: Option<Arc<dyn PhysicalExpr>>,
     pub(crate) argument: Projection,
     pub(crate) order: Option<ArgumentOrder>,
+    pub(crate) added_places: u32,
 }
 
 /// Makes an argument of any type an [ordered](Value::ordered) value.
@@ -84,7 +85,13 @@ impl CallInput {
     /// The argument of each row, or `None` if the call ignores the row.
     pub(crate) fn values(&self, rows: &RecordBatch) -> Result<Vec<Option<Value>>> {
         let argument = self.argument.evaluate(rows)?;
-        let Some(order) = &self.order else { return accumulator::values(argument.column(0)) };
+        let Some(order) = &self.order else {
+            let values = accumulator::values(argument.column(0))?;
+            return Ok(match self.added_places {
+                0 => values,
+                added => values.into_iter().map(|it| Some(it?.split(added))).collect(),
+            });
+        };
 
         let arrays = order.codec.encode_keys(&argument)?;
         let values = order.key.of(rows)?.into_iter().zip(arrays).map(|(key, array)| {

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64};
 use std::sync::{Arc, OnceLock};
 
 use futures_util::future::BoxFuture;
+use keld_sql_engine::table::TableSpec;
 use keld_sql_engine::{ErrorKind, Result, SqlError};
 use keld_streams::{ErrorResponse, InputRecord, Topology};
 use parking_lot::Mutex;
@@ -33,6 +34,8 @@ pub(crate) enum Interruption {
     LostRecords(String),
     /// The next row would be wrong. The text has the cause and the next step.
     Failed(String),
+    /// A record needs the wider types of this table.
+    Widened { cause: String, table: Arc<TableSpec> },
 }
 
 /// The link between a view's sources and its runner.

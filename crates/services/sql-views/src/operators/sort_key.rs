@@ -43,7 +43,9 @@ fn append(value: Option<Value>, options: SortOptions, key: &mut Vec<u8>) {
 
     let start = key.len();
     match value {
-        Value::Number(number) => key.extend((number ^ i128::MIN).to_be_bytes()),
+        Value::Number(number) | Value::Finer(number, _) => {
+            key.extend((number ^ i128::MIN).to_be_bytes())
+        }
         Value::Text(text) => key.extend(text.bytes().map(|byte| byte + 1).chain([0])),
     }
     if options.descending {

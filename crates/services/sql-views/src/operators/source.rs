@@ -8,7 +8,7 @@ use datafusion::arrow::datatypes::SchemaRef;
 use keld_client::Offset;
 use keld_record::Record;
 use keld_sql_engine::change_events::{is_replaced, is_truncation, lost_value, snapshot_mark};
-use keld_sql_engine::decode::RecordDecoder;
+use keld_sql_engine::decode::{RecordDecoder, TypeSearch, Widening};
 use keld_sql_engine::definitions::View;
 use keld_sql_engine::table::{NO_KEY, RowSource, TableSpec};
 use keld_sql_engine::{
@@ -177,6 +177,29 @@ impl TopicSource {
         }
     }
 
+    /// Interrupts the view if wider types hold the first of `records`, which has failed.
+    /// They also hold the others, which saves restarts.
+    fn check_types(&self, records: &[(i32, Record)]) -> Result<()> {
+        let schemas = self.client.context.schemas();
+        let mut search =
+            TypeSearch::new(&self.table, &self.projection, schemas, Widening::default())?;
+        for (index, (_, record)) in records.iter().enumerate() {
+            if !search.add(record)? && index == 0 {
+                return Ok(());
+            }
+        }
+
+        // The cause quotes no value, because the readers of statuses may not be allowed to see one.
+        let table = Arc::clone(search.table());
+        let columns = table.columns.iter().zip(&self.table.columns);
+        let changes = columns.filter(|(new, old)| new != old);
+        let changes: Vec<_> =
+            changes.map(|(it, _)| format!("{} {}", it.name, it.column_type)).collect();
+        let cause =
+            format!("a record of topic {} needs the column {}", table.topic, changes.join(", "));
+        Err(self.client.guard.interrupt(Interruption::Widened { cause, table }))
+    }
+
     pub(crate) fn decode(&self, records: &[(i32, Record)], needs_ids: bool) -> Result<Decoded> {
         self.check(records)?;
         self.decode_unchecked(records, needs_ids)
@@ -202,7 +225,14 @@ impl TopicSource {
                     continue;
                 }
             }
-            if decoder.push(*partition, record).map_err(|reason| ErrorKind::Data.error(reason))? {
+            let is_row = match decoder.push(*partition, record) {
+                Ok(is_row) => is_row,
+                Err(reason) => {
+                    self.check_types(&records[input..])?;
+                    return Err(ErrorKind::Data.error(reason));
+                }
+            };
+            if is_row {
                 let id = if needs_ids {
                     format!("[{partition},{}]", record.offset.get() + self.table.offset_shift)
                         .into()

@@ -291,7 +291,7 @@ impl ViewTask {
         // The statement or the server that has started a replacement gives it up.
         if self.topic != self.name {
             return Err(ErrorKind::Data.error(match needed {
-                Repair::LostState(cause) => cause,
+                Repair::LostState(cause) | Repair::WiderColumns { cause, .. } => cause,
                 Repair::Requested => "an input of the new query was rebuilt".to_owned(),
                 Repair::NewTopicIds => "a topic of the view was undeleted or restored".to_owned(),
             }));
@@ -320,6 +320,8 @@ impl ViewTask {
 
         let mut tables = self.view.tables.clone();
         for table in tables.values_mut() {
+            let input = context.definitions().await?.get(&table.name);
+            Arc::make_mut(table).is_stream_output = input.is_some_and(|it| it.view.is_some());
             if table.is_unsampled {
                 *table = Arc::new(with_current_format(context, table).await?);
             }

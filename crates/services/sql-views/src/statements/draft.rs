@@ -17,7 +17,7 @@ use keld_sql_engine::{ErrorKind, Planned, Result, Session, SqlError, StatementCo
 use super::topic_configs::is_topic_config;
 use super::{
     DEFAULT_GRACE, DEFAULT_IDLE_TIMEOUT, output_schema, publication, scheduled_query, show_create,
-    tolerance, wait_for_inputs,
+    tolerance, wait_for_inputs, widening,
 };
 use crate::compile::{Compiled, OutputRecord, compile, newest_version, repartition_topic};
 use crate::output_formats::{schema_text, with_schema_id};
@@ -114,6 +114,16 @@ impl Draft {
             context = scheduled_query::query_context(&context, &settings)?;
             planned = session.plan(&context, &query, &Tables::new()).await?;
         }
+        let replaced = context.definitions().await?.get(&create.name.text);
+        if let Some(earlier) = replaced.and_then(|it| it.view.as_ref()) {
+            if !create.may_change_columns {
+                let tables = widening::with_earlier_types(&planned.tables, earlier);
+                planned = session.plan(&context, &query, &tables).await?;
+            }
+            if create.is_materialized && refresh_ms.is_none() {
+                planned = widening::plan_exactly(session, &context, &query, planned).await?;
+            }
+        }
         match create.options.get("numbers").map(String::as_str) {
             None | Some("sampled") => {}
             Some("double") => {
@@ -137,12 +147,16 @@ impl Draft {
         context: &Arc<StatementContext>,
         name: &str,
         view: View,
-        planned: Planned,
+        mut planned: Planned,
     ) -> Result<Self> {
         let mut draft = Self {
             name: name.to_owned(),
             initial: Vec::new(),
-            view: View { built_ms: context.client().env().clock.wall_ms(), ..view },
+            view: View {
+                built_ms: context.client().env().clock.wall_ms(),
+                first_arguments: Vec::new(),
+                ..view
+            },
             columns: Vec::new(),
             state_expressions: Vec::new(),
             widest_input: 1,
@@ -156,7 +170,9 @@ impl Draft {
             super::warn_about_views(context, &planned.tables).await;
             let memory = session.memory("REFRESH");
             let (columns, rows) =
-                scheduled_query::compute(context, &draft.view, planned, &memory).await?;
+                scheduled_query::compute(session, context, &draft.view, &mut planned, &memory)
+                    .await?;
+            draft.view.tables = planned.tables;
             (draft.columns, draft.initial) = (columns, rows);
             draft.view.layout = scheduled_query::LAYOUT.to_owned();
             draft.notices = context.progress().notices();
@@ -309,14 +325,15 @@ fn view_of(create: &CreateView, planned: &Planned, application: String) -> Resul
     })
 }
 
-/// Makes each integer column a double, in the tables whose types come from a sample of plain JSON.
+/// Makes each number a double, in the tables whose types come from a sample of plain JSON.
 fn with_doubles(tables: &Tables) -> Tables {
-    fn widen(column_type: &mut ColumnType) {
+    fn widen(column_type: &mut ColumnType, has_types: bool) {
         match column_type {
             ColumnType::BigInt => *column_type = ColumnType::Double,
-            ColumnType::List(item) => widen(item),
+            ColumnType::Decimal(..) if !has_types => *column_type = ColumnType::Double,
+            ColumnType::List(item) => widen(item, has_types),
             ColumnType::Struct(fields) => {
-                fields.iter_mut().for_each(|it| widen(&mut it.column_type))
+                fields.iter_mut().for_each(|it| widen(&mut it.column_type, has_types))
             }
             _ => {}
         }
@@ -324,7 +341,11 @@ fn with_doubles(tables: &Tables) -> Tables {
 
     let mut tables = tables.clone();
     for table in tables.values_mut().filter(|it| it.is_plain_json()) {
-        Arc::make_mut(table).columns.iter_mut().for_each(|it| widen(&mut it.column_type));
+        let has_types = table.has_record_types || !table.encodings.is_empty();
+        Arc::make_mut(table)
+            .columns
+            .iter_mut()
+            .for_each(|it| widen(&mut it.column_type, has_types));
     }
     tables
 }

@@ -27,7 +27,7 @@ use super::stored::Stored;
 use super::wait::await_report;
 use super::{
     add_with_inputs, consumed_inputs, drop_permissions, find_view, has_members, pause,
-    scheduled_query,
+    scheduled_query, widening,
 };
 use crate::compile::{newest_version, wanted_semantics};
 use crate::{claim, lineage, owner_acls};
@@ -53,7 +53,8 @@ pub async fn rebuild(
     let work = async {
         let mut current = Stored::read(context, name).await?;
         let mut draft = draft(session, context, &mut current, Retyping::AllColumns).await?;
-        draft.may_change_columns = !has_readers;
+        draft.may_change_columns =
+            !has_readers || widening::are_wider(&current.columns, &draft.columns);
         current.check_readable(&draft)?;
 
         let gap = incomplete_input(context, &current.view).await?;
@@ -194,7 +195,11 @@ pub(super) async fn draft(
         super::wait_for_inputs(&context, name, &view.tables).await?;
         context = scheduled_query::query_context(&context, &view.settings)?;
     }
-    let planned = replan(session, &context, (name.as_str(), view), how).await?;
+    let mut planned = replan(session, &context, (name.as_str(), view), how).await?;
+    if view.refresh_ms.is_none() {
+        let query = Query::parse_view(&view.query, wanted_semantics(view))?;
+        planned = widening::plan_exactly(session, &context, &query, planned).await?;
+    }
     let mut next = View {
         application: new_application(&context, name),
         tables: planned.tables.clone(),

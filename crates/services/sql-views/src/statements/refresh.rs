@@ -10,7 +10,7 @@ use super::publication::{self, Publication};
 use super::rebuild::replan;
 use super::scheduled_query::{compute, query_context};
 use super::stored::Stored;
-use super::{find_view, wait_for, wait_for_inputs};
+use super::{find_view, wait_for, wait_for_inputs, widening};
 use crate::status::{self, Statuses};
 use crate::{claim, lineage};
 
@@ -64,7 +64,7 @@ async fn publish(
 ) -> Result<Vec<String>> {
     // From here on no earlier refresh can commit, and a replacement would fence this one.
     let producer = publication::producer(context, view).await?;
-    let stored = Stored::read(context, name).await?;
+    let mut stored = Stored::read(context, name).await?;
     if stored.view.application != view.application
         || stored.view.replacement.as_ref().is_some_and(|it| it.is_publishing)
     {
@@ -76,9 +76,19 @@ async fn publish(
 
     wait_for_inputs(context, name, &view.tables).await?;
     let reader = query_context(context, &view.settings)?;
-    let planned = replan(session, &reader, (name, view), Retyping::KnownColumns).await?;
+    let mut planned = replan(session, &reader, (name, view), Retyping::KnownColumns).await?;
     let memory = session.memory("REFRESH");
-    let (columns, records) = compute(&reader, view, planned, &memory).await?;
+    let (columns, records) = compute(session, &reader, view, &mut planned, &memory).await?;
+    // Readers must know the wider types first. The new definition restarts a server's refresh.
+    if columns != stored.columns
+        && view.output.is_none()
+        && widening::are_wider(&stored.columns, &columns)
+    {
+        stored.check_unchanged(context).await?;
+        stored.view.tables = planned.tables;
+        stored.columns.clone_from(&columns);
+        stored.write(context).await?;
+    }
     if columns != stored.columns {
         return Err(ErrorKind::Invalid.error(format!(
             "the result of the query now has other columns or types: run {}",

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use keld_client::{ClientError, GroupId, GroupOffset, LeaderEpoch, Offset, TopicPartition};
 use keld_sql_engine::definitions::View;
+use keld_sql_engine::table::TableSpec;
 use keld_sql_engine::{
     ErrorKind, OffsetRange, Result, Retyping, Session, SqlError, StatementContext,
 };
@@ -13,7 +14,7 @@ use keld_transport::timer;
 
 use super::replace::materialized;
 use super::stored::Stored;
-use super::{consumed_inputs, rebuild};
+use super::{consumed_inputs, rebuild, widening};
 use crate::claim;
 use crate::lineage::{self, Lineage, rebuild_statement};
 
@@ -30,6 +31,8 @@ pub(crate) enum Repair {
     NewTopicIds,
     /// Its state cannot be continued, for this cause.
     LostState(String),
+    /// A record needs the wider types of this table.
+    WiderColumns { cause: String, table: Arc<TableSpec> },
 }
 
 /// Repairs the view `name`, unless another server has replaced its `application` first.
@@ -55,6 +58,18 @@ pub(crate) async fn repair(
             (Some(reason), _) => Some(format!("the view must be rebuilt, because {reason}")),
             (None, Repair::Requested) => None,
             (None, Repair::LostState(cause)) => Some(cause),
+            (None, Repair::WiderColumns { cause, table }) => {
+                let widened =
+                    Box::pin(widening::widen(session, context, &mut current, &table)).await;
+                let keeps_state = widened.map_err(|error| {
+                    error.kind.error(format!(
+                        "{cause}, and the view cannot have a wider type: {}. Declare the table, \
+                         and run CREATE OR REPLACE",
+                        error.message.lines().next().unwrap_or_default().trim_end_matches('.')
+                    ))
+                })?;
+                (!keeps_state).then_some(cause)
+            }
             (None, Repair::NewTopicIds) => adopt_topics(context, &mut current).await?,
         };
         let Some(cause) = cause else {
@@ -92,7 +107,11 @@ async fn rebuild_unasked(
     } else if let Some(obstacle) = obstacle(context, &current.view).await? {
         return Err(ErrorKind::Data.error(obstacle));
     }
+    let is_widened = current.view.tables != stored.view.tables;
     let draft = rebuild::draft(session, context, &mut current, Retyping::KnownColumns).await?;
+    if is_widened {
+        widening::set_columns(context, &mut current, draft.columns.clone()).await?;
+    }
     let changed_columns = |_: SqlError| ErrorKind::Data.error("its own columns would change");
     current.check_readable(&draft).map_err(changed_columns)?;
 

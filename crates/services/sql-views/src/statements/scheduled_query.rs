@@ -10,10 +10,11 @@ use bytes::Bytes;
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use datafusion::execution::memory_pool::MemoryReservation;
 use keld_sql_engine::definitions::View;
+use keld_sql_engine::statement::Query;
 use keld_sql_engine::table::{TableSpec, Tables};
 use keld_sql_engine::types::{Column, ColumnType};
 use keld_sql_engine::windows::interval_ms;
-use keld_sql_engine::{ErrorKind, Planned, Result, Settings, StatementContext, lost_rows};
+use keld_sql_engine::{ErrorKind, Planned, Result, Session, Settings, StatementContext, lost_rows};
 use sha2::{Digest as _, Sha256};
 
 use super::progress::add_with_inputs;
@@ -73,27 +74,30 @@ pub(super) fn session_settings(stored: &BTreeMap<String, String>) -> Result<Sett
     Ok(settings)
 }
 
-/// Runs the query, and returns the view's columns and records.
+/// Runs the query, and returns the view's columns and records. It may widen the types of `planned`.
 pub(super) async fn compute(
+    session: &mut Session,
     context: &Arc<StatementContext>,
     view: &View,
-    planned: Planned,
+    planned: &mut Planned,
     memory: &MemoryReservation,
 ) -> Result<(Vec<Column>, Vec<OutputRecord>)> {
+    if !view.accepts_lost_records() {
+        lost_rows::check_inputs(context, planned).await?;
+    }
+    row_fields::check_refresh(context, view, planned).await?;
+    report_stopped_sources(context, &planned.tables).await?;
+
+    let query = Query::parse_scheduled(&view.query)?;
+    let mut result = Box::pin(session.start(context, &query, planned, None)).await?;
     let schema = storable(&schema_of(planned.plan.schema()));
     let sink = Sink::new(&schema, view)?;
     let codec = RowCodec::numbered(&schema, "")?;
     let mut columns = sink.columns();
-    keld_sql_engine::keep_zones(&mut columns, &planned);
-    if !view.accepts_lost_records() {
-        lost_rows::check_inputs(context, &planned).await?;
-    }
-    row_fields::check_refresh(context, view, &planned).await?;
-    report_stopped_sources(context, &planned.tables).await?;
+    keld_sql_engine::keep_zones(&mut columns, planned);
 
     let mut duplicates: HashMap<String, u64> = HashMap::new();
     let mut records = Vec::new();
-    let mut result = planned.run(context).await?;
     while let Some(batch) = result.next().await? {
         let arrays = batch.columns().iter().map(keld_sql_engine::print_intervals);
         let arrays = arrays.collect::<Result<Vec<_>>>()?;

@@ -7,7 +7,7 @@ use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::common::{ParamValues, ScalarValue};
 use keld_sql_engine::statement::{CursorCommand, Query, Statement};
 use keld_sql_engine::table::Tables;
-use keld_sql_engine::{Planned, Rows, StatementContext};
+use keld_sql_engine::{ErrorKind, Planned, Rows, StatementContext};
 use parking_lot::Mutex;
 use pgwire::api::results::FieldInfo;
 use pgwire::messages::PgWireBackendMessage as Backend;
@@ -90,15 +90,24 @@ impl Prepared {
             }
         }
 
+        let has_told_types = self.tables.get().is_some();
         let (mut planned, parameters) = Box::pin(self.plan(executor, context, query)).await?;
         let values = encoding::parameter_values(&parameters, bind)?;
         let indexes = executor.indexes.as_ref();
         self.lookup.note(indexes, context, query, &planned, &scalars(&values)).await;
-        if !parameters.is_empty() {
-            planned = planned.bind(values)?;
+        let values = (!parameters.is_empty()).then_some(&values);
+        if let Some(values) = values {
+            planned = planned.bind(values.clone())?;
         }
         *self.parameters.lock() = parameters;
-        Ok(Box::pin(context.within_timeout(run_query(indexes, context, query, planned))).await?)
+
+        let told = Arc::clone(planned.plan.schema().inner());
+        let running = run_query(&mut executor.session, indexes, context, query, (planned, values));
+        let rows = Box::pin(context.within_timeout(running)).await?;
+        if has_told_types && rows.is_widened() {
+            check_same_types(&told, &rows.schema())?;
+        }
+        Ok(rows)
     }
 
     /// The parameters, and the columns if the statement returns rows.
@@ -129,6 +138,21 @@ fn scalars(values: &ParamValues) -> Vec<ScalarValue> {
         ParamValues::List(values) => values.iter().map(|it| it.value.clone()).collect(),
         ParamValues::Map(_) => Vec::new(),
     }
+}
+
+/// A client decodes the rows of a prepared statement by the types that it was told first.
+fn check_same_types(told: &SchemaRef, now: &SchemaRef) -> Result<(), Failed> {
+    let types = |schema: &SchemaRef| -> Result<Vec<u32>, Failed> {
+        Ok(encoding::fields(schema, &[])?.iter().map(|it| it.datatype().oid()).collect())
+    };
+    if types(told)? == types(now)? {
+        return Ok(());
+    }
+
+    let error = ErrorKind::Unsupported
+        .error("cached plan must not change result type: a record needs other columns or types");
+    let hint = "run the query without preparing it, or declare the columns with CREATE TABLE";
+    Err(error.with_hint(hint).into())
 }
 
 impl Portal {

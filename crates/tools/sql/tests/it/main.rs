@@ -1,6 +1,7 @@
 //! Starts brokers for the SQL tests, which are in `tests/python/sql` because their clients are
 //! Python's and their oracles are DuckDB and PostgreSQL.
 
+mod column_types;
 mod key_lookups;
 mod streams_reader;
 mod view_failures;

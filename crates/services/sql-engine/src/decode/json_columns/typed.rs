@@ -12,29 +12,20 @@ use keld_schemas::json::Json;
 use keld_schemas::{LogicalType, TypedValue, decimal};
 use keld_types::base64;
 
-use super::{
-    ColumnBuilder, DAYS, DecodeError, JsonColumns, LINEAR_SEARCH_MAX, MILLIS, Values, append,
-};
+use super::{ColumnBuilder, DAYS, DecodeError, JsonColumns, MILLIS, Values, append};
 use crate::types::{ColumnType, scalars};
 
 impl JsonColumns {
     /// Whether the top-level field `name` has a column, or is to be reported for lacking one.
     pub(crate) fn wants(&self, name: &str) -> bool {
-        self.unknown.is_some()
-            || match self.columns.len() <= LINEAR_SEARCH_MAX {
-                true => self.columns.iter().any(|column| column.name == name),
-                false => self.positions.contains_key(name),
-            }
+        self.reports_fields || self.position(name).is_some()
     }
 
     /// Appends a record or a message as a row. After an error the columns are unchanged.
     pub(crate) fn push_typed(&mut self, row: &TypedValue<'_>) -> Result<(), String> {
         let Some(fields) = row.entries() else { return self.push(&json_text(row)) };
         let rows = self.rows;
-        self.typed_fields(fields).map_err(|error| {
-            self.truncate(rows);
-            error.message()
-        })
+        self.typed_fields(fields).map_err(|error| self.reject(rows, error))
     }
 
     fn typed_fields(
@@ -42,7 +33,12 @@ impl JsonColumns {
         fields: &[(Cow<'_, str>, TypedValue<'_>)],
     ) -> Result<(), DecodeError> {
         for (name, value) in fields {
-            let Some(position) = self.position(name) else { continue };
+            let Some(position) = self.position(name) else {
+                if self.reports_fields {
+                    return Err(DecodeError::unknown_field(name, &json_text(value)));
+                }
+                continue;
+            };
             let column = &mut self.columns[position];
             if column.is_valid.len() > self.rows {
                 column.truncate(self.rows);
@@ -85,7 +81,7 @@ impl ColumnBuilder {
             ) => append(offsets, bytes, &json_text(value)),
             (Values::List(offsets, column), _, TypedValue::Array(items)) => {
                 for item in items {
-                    column.push_typed(item)?;
+                    column.push_typed(item).map_err(DecodeError::in_list)?;
                 }
                 i32::try_from(column.is_valid.len()).ok().map(|end| offsets.push(end))
             }

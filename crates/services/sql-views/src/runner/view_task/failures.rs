@@ -45,6 +45,9 @@ impl ViewTask {
                 Err(ErrorKind::Data
                     .error(format!("{cause}: {first}run CREATE OR REPLACE for the view")))
             }
+            Interruption::Widened { cause, table } => {
+                Ok(RunEnd::NeedsRepair(Repair::WiderColumns { cause, table }))
+            }
             Interruption::BadRecord { position, reason } => Err(self.bad_record(position, &reason)),
             Interruption::LostRecords(cause) => Err(self.lost_records(&cause)),
             Interruption::Failed(message) => Err(ErrorKind::Data.error(message)),

@@ -47,6 +47,7 @@ pub(super) async fn replace(
     let view = View {
         revision: current.view.revision.wrapping_add(1),
         rebuild: current.view.rebuild,
+        first_arguments: current.view.first_arguments,
         ..draft.view
     };
     let next = Stored { name: current.name, columns: draft.columns, view };
