@@ -114,6 +114,8 @@ pub(crate) struct Store {
     keyspace: Option<Keyspace>,
     /// Whether some of the state store's entries are not in memory and exist only on disk.
     is_partly_out: bool,
+    /// No entry that is only on disk has a later time, so a scan of later windows needs no disk.
+    evicted_until: i64,
     resident: ResidentRanges,
     /// Changelog records that were read during a restore and wait to be written to disk. While all
     /// of the state store's entries are on disk, restored records go here instead of into its
@@ -136,6 +138,7 @@ impl Store {
             len: 0,
             keyspace: None,
             is_partly_out: false,
+            evicted_until: i64::MIN,
             resident: ResidentRanges::default(),
             run: RestoreBuffer::default(),
         }
@@ -515,6 +518,7 @@ impl Store {
                 let is_too_much = self.bytes > bytes_max && !self.shape.is_timed;
                 if is_too_much {
                     self.is_partly_out = true;
+                    self.evicted_until = latest;
                     break;
                 }
                 self.set(&key, Some(entry), false);
@@ -541,6 +545,9 @@ impl Store {
         debug_assert!(self.changed.is_empty(), "only committed changes are written to disk");
         let Counters { latest, seen, number, .. } = self.counters;
         let counters = [latest, seen, i64::from(number)];
+        if afterwards == AfterSave::OnDiskOnly || !self.run.is_empty() {
+            self.evicted_until = latest;
+        }
         if !self.run.is_empty() {
             return Some((
                 keyspace,
@@ -577,6 +584,7 @@ impl Store {
         }
         self.resident.clear();
         let (may_go, mut bytes, mut is_out) = (!self.shape.is_timed, 0, false);
+        let (kind, evicted_until) = (self.shape.kind, &mut self.evicted_until);
         self.slots.retain(|key, slot| {
             let is_needed = !slot.is_saved || slot.before.is_some();
             let is_used = std::mem::take(&mut slot.is_used);
@@ -584,8 +592,10 @@ impl Store {
             let stays = is_needed || (slot.entry.is_some() && (is_used || !may_go));
             if stays {
                 bytes += size(key, slot.entry.as_ref());
-            } else {
-                is_out |= slot.entry.is_some();
+            } else if let Some(entry) = &slot.entry {
+                is_out = true;
+                let time = kind.time_of(key, entry.time).unwrap_or(i64::MAX);
+                *evicted_until = time.max(*evicted_until);
             }
             stays
         });

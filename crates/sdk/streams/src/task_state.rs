@@ -160,6 +160,15 @@ pub(crate) struct OutputRecord {
     pub(crate) headers: Vec<Header>,
 }
 
+impl OutputRecord {
+    /// The bytes of the key, the value and the headers.
+    pub(crate) fn size(&self) -> usize {
+        let length = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
+        let headers = self.headers.iter().map(|header| header.key.len() + length(&header.value));
+        length(&self.key) + length(&self.value) + headers.sum::<usize>()
+    }
+}
+
 /// Counts of read, late and dead-lettered records.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
@@ -203,9 +212,7 @@ pub(crate) struct TaskConfig {
 impl TaskConfig {
     /// The size of `record` in bytes, if it exceeds the limit.
     fn excessive_size(self, record: &OutputRecord) -> Option<usize> {
-        let length = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
-        let headers = record.headers.iter().map(|header| header.key.len() + length(&header.value));
-        let size = length(&record.key) + length(&record.value) + headers.sum::<usize>();
+        let size = record.size();
         self.record_bytes_max.is_some_and(|max| size > max).then_some(size)
     }
 }
@@ -234,9 +241,9 @@ pub(crate) struct State {
     /// The number of records that each operator has forwarded since these counts were last added to
     /// the process's metrics, by topology node index.
     pub(crate) steps: Vec<u64>,
-    /// Whether the stream task has already sent its current input record to the dead-letter topic
-    /// for arriving after its window closed.
-    is_late: bool,
+    /// The topic and offset of the last late record that went to the dead-letter topic since the
+    /// task took its current one. Behind a batch operator, there can be several in turn.
+    kept_late: Option<(TopicName, i64)>,
     pub(crate) error_handler: ErrorHandler,
     /// The failure at which the error handler has chosen to stop.
     pub(crate) stop_reason: Option<String>,
@@ -266,7 +273,7 @@ impl State {
             wall_ms: 0,
             counts: Counts::default(),
             steps: Vec::new(),
-            is_late: false,
+            kept_late: None,
             error_handler: ErrorHandler::default(),
             stop_reason: None,
             scratch: Vec::new(),
@@ -279,7 +286,7 @@ impl State {
     pub(crate) fn take(&mut self, source: Source) {
         self.source = Some(source);
         self.counts.read += 1;
-        self.is_late = false;
+        self.kept_late = None;
     }
 
     /// Increments the count of records that the operator with topology node index `place` has
@@ -410,7 +417,10 @@ impl State {
     /// keeps late records, also sends the record to the dead-letter topic, at most once.
     pub(crate) fn drop_late(&mut self) {
         self.counts.late += 1;
-        if self.config.keeps_late && !std::mem::replace(&mut self.is_late, true) {
+        let Some(source) = self.source.as_ref().filter(|_| self.config.keeps_late) else { return };
+        let position = Some((source.topic.clone(), source.offset));
+        if position != self.kept_late {
+            self.kept_late = position;
             self.write_dead_letter("the record arrived after its window closed");
         }
     }

@@ -187,10 +187,13 @@ impl WatermarkTracker {
             .collect()
     }
 
-    /// Continues from earlier [`values`](Self::values) of `topic`, unless it has other writers now.
+    /// Continues from earlier [`values`](Self::values) of `topic`. If it has other writers now, they
+    /// all start at the lowest, up to which windows have closed.
     pub(crate) fn load(&mut self, topic: &TopicName, values: &[i64]) {
-        if values.len() != self.values(topic).len() {
-            return;
+        let writers = self.values(topic).len();
+        if values.len() != writers {
+            let lowest = values.iter().copied().min().unwrap_or(UNKNOWN);
+            return self.load(topic, &vec![lowest; writers]);
         }
 
         let partition = self.partitions.get_mut(topic).map(|it| &mut it.watermark);
@@ -229,7 +232,7 @@ mod tests {
         assert_eq!(tracker.values(&topic), [900, 40]);
 
         tracker.load(&topic, &[60]);
-        assert_eq!(tracker.watermark(), 40, "the number of writers has changed");
+        assert_eq!(tracker.values(&topic), [60, 60], "the number of writers has changed");
         tracker.load(&topic, &[60, UNKNOWN]);
         assert_eq!(tracker.watermark(), UNKNOWN);
         tracker.observe_upstream(&topic, from(1, 70));

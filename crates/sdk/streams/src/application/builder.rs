@@ -154,7 +154,7 @@ impl SettingsBuilder {
     }
 
     /// Whether records that arrive after their window closed also go to the dead-letter topic.
-    /// Default: `false`.
+    /// Default: `true`.
     pub fn keep_late(mut self, keep: bool) -> Self {
         self.settings.keep_late = keep;
         self

@@ -279,7 +279,7 @@ impl Process {
     pub(super) fn config(&self) -> TaskConfig {
         TaskConfig {
             emits_on_commit: self.settings.updates == super::Updates::Last,
-            keeps_late: self.settings.keep_late,
+            keeps_late: self.settings.keep_late && self.layout.plan.late_inputs.is_none(),
             record_bytes_max: Some(self.settings.record_bytes_max),
         }
     }

@@ -105,7 +105,7 @@ pub struct Settings {
     /// The topic for records that fail processing. Default: `<application.id>-dead-letters`.
     pub dead_letters: Option<String>,
     /// Whether records that arrive after their window closed also go to the dead-letter topic.
-    /// Default: `false`.
+    /// Default: `true`.
     pub keep_late: bool,
     /// How far a record's timestamp may be ahead of the wall clock. A record that is further ahead
     /// goes to the dead-letter topic, because it would close all windows up to its timestamp.
@@ -165,7 +165,7 @@ impl Settings {
             transaction_timeout: Duration::from_secs(10),
             replication_factor: None,
             dead_letters: None,
-            keep_late: false,
+            keep_late: true,
             ahead_max: Duration::from_secs(24 * 60 * 60),
             fail_on_data_loss: true,
             trim_changelogs: true,

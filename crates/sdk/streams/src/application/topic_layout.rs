@@ -297,7 +297,9 @@ impl Layout {
         }
 
         if let Some(late) = &self.plan.late_inputs {
-            configs.insert(late.topic.clone(), vec![size.clone()]);
+            // This topic can have the only copy of a record, so no limit may delete one.
+            let unlimited = ("retention.bytes", "-1".to_owned());
+            configs.insert(late.topic.clone(), vec![size.clone(), unlimited]);
         }
         if settings.dead_letters.is_none() {
             configs.insert(self.dead_letters.clone(), vec![size]);
@@ -416,11 +418,7 @@ impl Layout {
             written.into_iter().map(|name| NewTopic::new(name.clone())).collect();
         wanted.push(NewTopic::new(self.dead_letters.clone()).with_partitions(1));
         wanted.extend(self.plan.late_inputs.iter().map(|late| {
-            // Late records keep their old timestamps, so only the size can limit the topic.
-            NewTopic::new(late.topic.clone())
-                .with_partitions(1)
-                .with_config("retention.ms", "-1")
-                .with_config("retention.bytes", "1073741824")
+            NewTopic::new(late.topic.clone()).with_partitions(1).with_config("retention.ms", "-1")
         }));
         for topic in &mut wanted {
             topic.replication_factor = settings.replication_factor;

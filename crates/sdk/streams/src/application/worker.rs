@@ -577,7 +577,10 @@ impl Worker {
         let group = &self.process.settings.application;
         let metadata = OffsetMetadata::read(&self.client, group, Some(&partitions[..])).await?;
         self.process.set_total_counts(at, OffsetMetadata::total(metadata.values()));
-        let watermark = TaskWatermark::new(&self.process, at, &metadata);
+        let mut watermark = TaskWatermark::new(&self.process, at, &metadata);
+        if let Some(watermark) = &mut watermark {
+            watermark.load_downstream(&self.client, &self.process, at).await?;
+        }
         let mut unread = partitions;
         unread.retain(|partition| !metadata.contains_key(partition));
 

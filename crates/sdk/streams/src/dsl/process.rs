@@ -199,8 +199,19 @@ impl<P: Processor> Context<'_, P> {
 
     /// Stores `value` under `key`.
     pub fn put(&mut self, key: &P::StateKey, value: &P::StateValue) -> Result<(), ProcessError> {
+        self.put_at(key, value, self.time)
+    }
+
+    /// Like [`put`](Self::put), but the entry [expires](crate::Topology::forget_after) by `time`,
+    /// in Unix milliseconds, instead of the current record's timestamp.
+    pub fn put_at(
+        &mut self,
+        key: &P::StateKey,
+        value: &P::StateValue,
+        time: i64,
+    ) -> Result<(), ProcessError> {
         let key = self.state.raw(key)?;
-        Ok(self.state.put(self.store, &key, self.time, value)?)
+        Ok(self.state.put(self.store, &key, time, value)?)
     }
 
     /// Deletes `key` from the store.

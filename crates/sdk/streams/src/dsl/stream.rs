@@ -105,6 +105,28 @@ impl<'t, K: 'static, V: 'static> Stream<'t, K, V> {
         next
     }
 
+    /// Transforms each record's value, and adds the headers that `make` returns with it.
+    pub fn map_values_and_headers<V2: 'static>(
+        &self,
+        make: impl Fn(&V) -> (V2, Vec<keld_record::Header>) + Send + Sync + 'static,
+    ) -> Stream<'t, K, V2> {
+        let (next, out) = self.next("map_values_and_headers");
+        self.attach(move |state, Record { key, value, timestamp }| {
+            let (value, added) = catch_panic(|| make(value))?;
+            let record = Record { key, value: &value, timestamp };
+            if added.is_empty() {
+                return out.send(state, record);
+            }
+
+            let headers = [state.current_headers(), &added].concat();
+            let before = state.headers.replace(headers);
+            let sent = out.send(state, record);
+            state.headers = before;
+            sent
+        });
+        next
+    }
+
     /// Transforms each record's key and value. If the key is unchanged, prefer
     /// [`map_values`](Self::map_values), which avoids a repartition.
     pub fn map<K2: 'static, V2: 'static>(

@@ -126,6 +126,20 @@ impl<'t, K: 'static, V: 'static> Table<'t, K, V> {
         stream
     }
 
+    /// Like [`to_stream`](Self::to_stream), with the key's value before and after each change.
+    pub fn to_changes(&self) -> Stream<'t, K, (Option<V>, Option<V>)>
+    where
+        V: Clone,
+    {
+        let node = self.topology.step("to_changes", &[self.node]);
+        let outlet = Downstream::of(node.0);
+        let stream = Stream::new(self.topology, node, Arc::clone(&outlet));
+        self.attach(move |state, key, Change { old, new, timestamp }| {
+            outlet.send(state, Record { key, value: &(old.cloned(), new.cloned()), timestamp })
+        });
+        stream
+    }
+
     /// Writes each change to `topic`, with tombstones for deletions. The topic is created if it
     /// does not exist.
     pub fn to(&self, topic: &str)

@@ -1,7 +1,7 @@
 //! Windowed aggregations.
 //!
 //! A window closes when stream time, or the watermark if the topology uses watermarks, passes its
-//! end plus the grace period. Records for a closed window are counted as late and dropped.
+//! end plus the grace period. Records for a closed window are counted as late and set aside.
 
 use super::Topology;
 use super::stream::Stream;
@@ -15,9 +15,11 @@ use crate::window::{Fixed, Window, Windowed, Windows, millis};
 use std::fmt;
 use std::sync::Arc;
 
+mod late_updates;
 mod sessions;
 mod sliding;
 
+use late_updates::ClosedWindows;
 pub use sessions::GroupedSessions;
 pub(super) use sessions::SessionAggregation;
 
@@ -33,11 +35,13 @@ pub struct GroupedWindows<'t, K, V> {
     windows: Windows,
     is_final: bool,
     reports_late: bool,
+    /// How long a closed window accepts records, in milliseconds.
+    lateness: i64,
 }
 
 impl<'t, K: Data, V: Data> GroupedWindows<'t, K, V> {
     pub(super) fn new(stream: Stream<'t, K, V>, windows: Windows) -> Self {
-        Self { stream, windows, is_final: false, reports_late: true }
+        Self { stream, windows, is_final: false, reports_late: true, lateness: 0 }
     }
 
     /// Emits each window's result once, when the window closes, instead of on every update.
@@ -93,6 +97,9 @@ impl<'t, K: Data, V: Data> GroupedWindows<'t, K, V> {
         let (table, mut place) =
             WindowAggregation::new(topology, node, name, self.windows, self.is_final);
         place.reports_late = self.reports_late;
+        if self.lateness > 0 {
+            place.keep_closed(topology, node, name, self.lateness);
+        }
         place.feed(&stream, add);
         table
     }
@@ -105,6 +112,7 @@ pub(super) struct WindowAggregation<K, A> {
     out: Arc<Results<K, A>>,
     is_final: bool,
     reports_late: bool,
+    closed: Option<ClosedWindows>,
     windows: Windows,
     size: i64,
     advance: i64,
@@ -174,7 +182,8 @@ impl<K: Data, A: Data> WindowAggregation<K, A> {
                 )
             });
         }
-        (table, Self { store, out, is_final, reports_late: true, windows, size, advance, grace })
+        let (reports_late, closed) = (true, None);
+        (table, Self { store, out, is_final, reports_late, closed, windows, size, advance, grace })
     }
 
     /// Adds an operator to the topology that aggregates the records of `stream` into this
@@ -184,9 +193,10 @@ impl<K: Data, A: Data> WindowAggregation<K, A> {
         stream: &Stream<'_, K, V>,
         add: impl Fn(&K, &V, &mut Option<A>) + Send + Sync + 'static,
     ) {
-        let Self { store, is_final, reports_late, size, grace, .. } = *self;
+        let Self { store, is_final, reports_late, closed, size, grace, .. } = *self;
         let (out, add) = (Arc::clone(&self.out), Arc::new(add));
-        let windows = WindowOperator { store, out, add, is_final, reports_late, size, grace };
+        let windows =
+            WindowOperator { store, out, add, is_final, reports_late, closed, size, grace };
         if let Windows::Sliding { .. } = self.windows {
             stream.attach(move |state, record| windows.slide(state, record));
         } else {
@@ -216,6 +226,7 @@ struct WindowOperator<K, V, A> {
     add: Arc<Add<K, V, A>>,
     is_final: bool,
     reports_late: bool,
+    closed: Option<ClosedWindows>,
     size: i64,
     grace: i64,
 }
@@ -232,8 +243,10 @@ impl<K: Data, V: Data, A: Data> WindowOperator<K, V, A> {
         let closed = now - windows.grace;
         for window in windows.at(record.timestamp) {
             if window.end <= closed {
-                if self.reports_late {
-                    state.drop_late();
+                match self.closed.filter(|it| it.keeps(window.end, closed)) {
+                    Some(kept) => self.update_closed(state, kept, record, &key, window)?,
+                    None if self.reports_late => state.drop_late(),
+                    None => {}
                 }
                 continue;
             }

@@ -32,9 +32,14 @@ impl Store {
             return Ok(Vec::new());
         }
         let (first, last) = (window_key(key, from, 0), window_key(key, to, u32::MAX));
-        let found = self.range(&first, &last, usize::MAX)?.into_iter();
+        let found = if from > self.evicted_until {
+            let slots = self.slots.range(&first, &last);
+            slots.filter_map(|(key, slot)| Some((key.clone(), slot.entry.clone()?))).collect()
+        } else {
+            self.range(&first, &last, usize::MAX)?
+        };
         // The range can include windows of longer or shorter keys.
-        let of_key = found.filter(|(found, _)| found.len() == first.len());
+        let of_key = found.into_iter().filter(|(found, _)| found.len() == first.len());
         let numbered = |(at, entry): (Raw, Entry)| {
             Some((window_of(&at)?.1, u32::from_be_bytes(*at.last_chunk()?), entry))
         };

@@ -58,7 +58,8 @@ fn restored(
     subtopology: Option<&Subtopology>,
     changelog: &[(StoreId, Raw, Option<Entry>)],
 ) -> Task {
-    let mut task = Task::new(plan, globals, TaskConfig::default());
+    let mut task =
+        Task::new(plan, globals, TaskConfig { keeps_late: true, ..TaskConfig::default() });
     if let Some(subtopology) = subtopology {
         task.restrict_to(subtopology);
     }

@@ -53,7 +53,6 @@ fn start(id: &str, topology: Topology, bootstrap: &str) -> Result<Application, S
     // Restore all state from the cluster.
     settings.directory = None;
     settings.session_timeout = Duration::from_secs(1);
-    settings.keep_late = true;
     Application::start(topology, settings).map_err(|error| error.to_string())
 }
 

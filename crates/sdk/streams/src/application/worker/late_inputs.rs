@@ -14,9 +14,8 @@ const KEY: &str = "__streams.input.key";
 const VALUE: &str = "__streams.input.value";
 const TIMESTAMP: &str = "__streams.input.timestamp";
 
-/// Of a record with a larger key and value, only the position is saved. With this much, a result of
-/// `record_bytes_max` still fits its batch.
-const COPIED_BYTES_MAX: usize = 60 << 10;
+/// A copy of this size fits into a batch beside any result, even one of `record_bytes_max`.
+const SMALL_COPY_BYTES_MAX: usize = 60 << 10;
 
 /// The headers that describe an input record which can be late.
 pub(super) struct InputCopy(Vec<Header>);
@@ -38,11 +37,8 @@ impl InputCopy {
             Header::new("__streams.input.offset", source.offset.to_string()),
             Header::new(TIMESTAMP, time.to_string()),
         ];
-        let bytes: usize = source.key.iter().chain(&source.value).map(|it| it.len()).sum();
-        if bytes <= COPIED_BYTES_MAX {
-            headers.extend(source.key.clone().map(|key| Header::new(KEY, key)));
-            headers.extend(source.value.clone().map(|value| Header::new(VALUE, value)));
-        }
+        headers.extend(source.key.clone().map(|key| Header::new(KEY, key)));
+        headers.extend(source.value.clone().map(|value| Header::new(VALUE, value)));
         Some(Self(headers))
     }
 
@@ -71,16 +67,22 @@ impl InputCopy {
         task.process(readers, source, wall_ms)?;
         task.flush_batches()?;
 
-        if let Some(late) = plan.late_inputs.as_ref().filter(|_| task.counts().late > late_before) {
+        let is_dropped = task.counts().late > late_before;
+        let bytes_max = task.state_mut().config.record_bytes_max.unwrap_or(usize::MAX);
+        let is_passed_on = |result: &&mut OutputRecord| {
+            matches!(result.destination, Destination::Sink(sink)
+                if matches!(plan.sinks[sink.0].0, Topic::Repartition(_)))
+        };
+        let results = task.written().iter_mut().skip(first_result);
+        let results: Vec<&mut OutputRecord> = results.filter(is_passed_on).collect();
+
+        let copy_bytes: usize = self.0.iter().filter_map(|it| Some(it.value.as_ref()?.len())).sum();
+        let total_bytes: usize = results.iter().map(|it| it.size() + copy_bytes).sum();
+        if !is_dropped && (copy_bytes <= SMALL_COPY_BYTES_MAX || total_bytes <= bytes_max) {
+            results.into_iter().for_each(|result| result.headers.extend_from_slice(&self.0));
+        } else if let Some(late) = &plan.late_inputs {
+            // A copy that is too large to travel is saved now, although a window may yet accept it.
             task.written().push(self.into_record(late, own_headers));
-            return Ok(());
-        }
-        for result in task.written().iter_mut().skip(first_result) {
-            if let Destination::Sink(sink) = result.destination
-                && matches!(plan.sinks[sink.0].0, Topic::Repartition(_))
-            {
-                result.headers.extend_from_slice(&self.0);
-            }
         }
         Ok(())
     }

@@ -10,7 +10,7 @@ use crate::task::Task;
 use crate::task_state::{Source, StateError, StoreId};
 use crate::topology_graph::{LateInputs, Topic};
 use crate::watermark::{UNKNOWN, UpstreamTask, WatermarkRecord, WatermarkTracker};
-use keld_client::{Admin, OffsetSpec, ProducerRecord};
+use keld_client::{Admin, Client, ClientError, OffsetSpec, ProducerRecord};
 use keld_env::Monotonic;
 use keld_types::{IsolationLevel, Offset, PartitionIndex, TopicName, TopicPartition};
 use std::collections::BTreeMap;
@@ -41,6 +41,9 @@ pub(super) struct TaskWatermark {
     previous: i64,
     /// The watermark of `committed`. No window has been closed by a higher one.
     published: i64,
+    /// The highest watermark of the tasks behind this one when it started. That exceeds `published`
+    /// if the task's partition was added later.
+    downstream: i64,
     repeat_at: Monotonic,
 }
 
@@ -90,8 +93,31 @@ impl TaskWatermark {
             previous: UNKNOWN,
             published: tracker.watermark(),
             tracker,
+            downstream: UNKNOWN,
             repeat_at: clock.monotonic(),
         })
+    }
+
+    /// Reads how far the tasks behind `task` have come, if it must know which records can be late.
+    pub(super) async fn load_downstream(
+        &mut self,
+        client: &Client,
+        process: &Process,
+        task: TaskId,
+    ) -> Result<(), ClientError> {
+        let partitions = downstream_partitions(&process.layout, task.place);
+        if process.layout.plan.late_inputs.is_none() || partitions.is_empty() {
+            return Ok(());
+        }
+
+        let group = &process.settings.application;
+        let metadata = OffsetMetadata::read(client, group, Some(&partitions[..])).await?;
+        for committed in metadata.values() {
+            // An offset without watermarks could have any, up to the clock.
+            let lowest = committed.watermarks.iter().copied().min();
+            self.downstream = self.downstream.max(lowest.unwrap_or(process.env.clock.wall_ms()));
+        }
+        Ok(())
     }
 
     /// If the watermark `record` of `topic` would close many windows, closes the first of them and
@@ -145,12 +171,13 @@ impl TaskWatermark {
     /// The copy that is saved if `source` proves late, unless it cannot be.
     pub(super) fn input_copy(&self, late: &LateInputs, source: &mut Source) -> Option<InputCopy> {
         // Most records are newer than the watermark, and have no headers.
-        if source.headers.is_empty() && source.timestamp > self.published - late.grace_ms {
+        let watermark = self.published.max(self.downstream);
+        if source.headers.is_empty() && source.timestamp > watermark - late.grace_ms {
             return None;
         }
         match self.tracker.is_repartition_topic(&source.topic) {
             true => InputCopy::take(source),
-            false => InputCopy::of_input(late, source, self.published),
+            false => InputCopy::of_input(late, source, watermark),
         }
     }
 

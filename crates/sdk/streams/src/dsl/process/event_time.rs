@@ -138,6 +138,19 @@ impl<K: Data, V: Data> EventStore<K, V> {
         Ok(number)
     }
 
+    /// Deletes a value of `key` that [`between`](Self::between) has returned.
+    pub fn remove<P: Processor>(
+        &self,
+        context: &mut Context<'_, P>,
+        key: &K,
+        event: &StoredEvent<V>,
+    ) -> Result<(), ProcessError> {
+        let store = self.handle.open(context.node)?;
+        let key = window_key(&context.state.raw(key)?, event.timestamp, event.number);
+        context.state.store_mut(store).remove(&key);
+        Ok(())
+    }
+
     /// Returns the values of `key` whose timestamps are in `from..=to`, oldest first.
     pub fn between<P: Processor>(
         &self,

@@ -90,9 +90,21 @@ impl<K: Data, V: Data> KeyValueStore<K, V> {
         key: &K,
         value: &V,
     ) -> Result<(), ProcessError> {
+        let time = context.time;
+        self.put_at(context, key, value, time)
+    }
+
+    /// Like [`Context::put_at`].
+    pub fn put_at<P: Processor>(
+        &self,
+        context: &mut Context<'_, P>,
+        key: &K,
+        value: &V,
+        time: i64,
+    ) -> Result<(), ProcessError> {
         let store = self.handle.open(context.node)?;
         let key = context.state.raw(key)?;
-        Ok(context.state.put(store, &key, context.time, value)?)
+        Ok(context.state.put(store, &key, time, value)?)
     }
 
     /// Deletes `key`.
@@ -113,7 +125,18 @@ impl<K: Data, V: Data> KeyValueStore<K, V> {
         context: &Context<'_, P>,
         prefix: &[u8],
     ) -> Result<Vec<(K, V)>, ProcessError> {
-        context.scan(self.handle.open(context.node)?, prefix, prefix, usize::MAX)
+        self.with_prefix_from(context, prefix, prefix, usize::MAX)
+    }
+
+    /// Like [`Context::with_prefix_from`].
+    pub fn with_prefix_from<P: Processor>(
+        &self,
+        context: &Context<'_, P>,
+        prefix: &[u8],
+        first: &[u8],
+        count_max: usize,
+    ) -> Result<Vec<(K, V)>, ProcessError> {
+        context.scan(self.handle.open(context.node)?, prefix, first.max(prefix), count_max)
     }
 }
 

@@ -101,7 +101,8 @@ fn a_timer_that_could_never_fire_is_an_error() {
     let mut driver = driver();
     advance(&mut driver, 200);
     send(&mut driver, "left", "optional", 199 - DELAY_MS);
-    assert_eq!((driver.counts().late, driver.dead_letters()), (1, vec![]));
+    assert_eq!(driver.counts().late, 1);
+    assert_eq!(driver.dead_letters(), ["the record arrived after its window closed"]);
 
     send(&mut driver, "left", "a", 199 - DELAY_MS);
     assert_eq!(driver.dead_letters(), ["the time 189 of a timer has passed"]);
