@@ -39,7 +39,7 @@ class ViewChains(ViewTest):
             "the roll-up", lambda: self.sql("select sum(n) from coarse") == [(5,)]
         )
 
-        late_ms = int(time.time() - 600) * 1000
+        late_ms = int(time.time() - 7200) * 1000
         for number in [7, 8]:
             send("ticks", {"n": number}, "k", timestamp=late_ms)
         flush()

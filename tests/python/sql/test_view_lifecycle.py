@@ -282,7 +282,7 @@ class ViewLifecycle(unittest.TestCase):
         query = "select who, window_end, count(*) n from session(clicked, _time, interval '1 second', who) group by 1, 2"
         output(f"create stream stays with (grace = '1 second', idle_timeout = '1 second') as {query}")
         eventually("the session", lambda: rows("select n from stays"))
-        send("clicked", {"who": "a"}, timestamp=int(time.time() - 600) * 1000)
+        send("clicked", {"who": "a"}, timestamp=int(time.time() - 7200) * 1000)
         flush()
         self.assertEqual(eventually("the late record", lambda: status("stays")["late"]), 1)
         output("drop stream stays")

@@ -127,7 +127,9 @@ pub(crate) async fn resolve(
         }
         None => of_topic(context, &name.text, is_latest, None).await?,
     };
-    Ok(TableSpec { name: name.text, ..table })
+    let writer = definitions.get(&table.topic).and_then(|it| it.view.as_ref());
+    let corrections = writer.and_then(|it| it.corrections).filter(|_| !is_latest);
+    Ok(TableSpec { name: name.text, corrections, ..table })
 }
 
 /// Samples a topic. `declared` replaces the columns that the sample has.

@@ -19,6 +19,7 @@ use keld_types::Principal;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize};
 
+use crate::corrections::Corrections;
 use crate::table::Tables;
 use crate::types::{Column, ColumnType};
 use crate::{ErrorKind, OffsetRange, Result, SourceKinds, SqlError, StatementContext};
@@ -82,6 +83,15 @@ pub struct View {
     pub former_inputs: BTreeSet<String>,
     /// How long a window of a stream accepts records after its end.
     pub grace_ms: i64,
+    /// How long after that a late record still counts. An old definition has 0.
+    #[serde(default)]
+    pub lateness_ms: i64,
+    /// Whether even later records are dropped, instead of kept in a topic.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub drops_late: bool,
+    /// Set if the stream can replace or delete a row that it has written.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub corrections: Option<Corrections>,
     /// How long an input partition is quiet before it stops holding windows open.
     pub idle_timeout_ms: i64,
     /// Whether `DROP` has started. It stops the view before it deletes anything.

@@ -7,6 +7,7 @@
 mod catalog;
 pub mod change_events;
 mod context;
+pub mod corrections;
 mod declaration;
 pub mod decode;
 pub mod definitions;

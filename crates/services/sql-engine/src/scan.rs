@@ -22,6 +22,7 @@ use keld_record::Record;
 use tokio::sync::mpsc::Sender;
 
 use crate::change_events::lost_value;
+use crate::corrections::CorrectedRows;
 use crate::decode::{RecordDecoder, TypeSearch, Widening, has_literal_placeholder};
 use crate::table::{RowSource, TableSpec};
 use crate::{ErrorKind, OffsetRange, Progress, Result, SqlError, StatementContext, lost_rows};
@@ -195,12 +196,17 @@ impl Scan {
         };
         if self.table.rows == RowSource::Records {
             for range in ranges {
+                if writer.rows_left == 0 {
+                    break;
+                }
+                let corrected = self.corrected_rows(range, &memory).await?;
                 let mut reader = TrackedReader::new(self, range);
                 while writer.rows_left > 0
                     && let Some(records) = reader.next().await?
                 {
                     for record in &records {
-                        if writer.push(range, record)? {
+                        let is_row = corrected.as_ref().is_none_or(|it| it.is_current(record));
+                        if is_row && writer.push(range, record)? {
                             writer.flush().await?;
                         }
                     }
@@ -238,6 +244,22 @@ impl Scan {
         latest::check_rows(&self.context, &self.table, found.is_snapshot_open, found.is_trimmed)
             .await?;
         Ok(Some(found.records))
+    }
+
+    /// A correction can follow anywhere in the partition, even beyond a narrowed `range`.
+    async fn corrected_rows(
+        &self,
+        range: &OffsetRange,
+        memory: &MemoryReservation,
+    ) -> Result<Option<CorrectedRows>> {
+        if self.table.corrections.is_none() {
+            return Ok(None);
+        }
+
+        let snapshot = self.context.snapshot(&self.table.topic).await?;
+        let whole = snapshot.ranges.iter().find(|it| it.partition == range.partition);
+        let rest = OffsetRange { end: whole.map_or(range.end, |it| it.end), ..range.clone() };
+        Ok(Some(CorrectedRows::read(self.context.client(), rest, memory.new_empty()).await?))
     }
 
     /// Fetch requests name the topic, so they would continue in a recreated one.

@@ -16,6 +16,7 @@ use keld_client::{TopicId, TopicPartition};
 use keld_record::Record;
 use keld_transport::timer;
 
+use crate::corrections::CorrectedRows;
 use crate::decode::RecordDecoder;
 use crate::scan::RangeReader;
 use crate::table::{RowSource, TableSpec};
@@ -41,6 +42,9 @@ struct Subscription {
     next_offsets: BTreeMap<TopicPartition, i64>,
     /// The partitions that the current poll has yet to read.
     readers: Vec<(TopicPartition, RangeReader)>,
+    /// The rows that a stream corrects in this poll, and their versions from earlier polls.
+    corrected: BTreeMap<TopicPartition, CorrectedRows>,
+    replaced: Vec<Change>,
     /// The last record of each key of a materialized view: that the current poll has read, and that
     /// the subscriber has seen.
     updates: BTreeMap<Bytes, (TopicPartition, Record)>,
@@ -78,6 +82,8 @@ pub(crate) async fn start(
         schema: Arc::clone(&schema),
         next_offsets: BTreeMap::new(),
         readers: Vec::new(),
+        corrected: BTreeMap::new(),
+        replaced: Vec::new(),
         updates: BTreeMap::new(),
         current: HashMap::new(),
         memory,
@@ -106,6 +112,9 @@ impl Subscription {
 
     /// Does the next step of a poll, which may find no change.
     async fn changes(&mut self) -> Result<Vec<Change>> {
+        if !self.replaced.is_empty() {
+            return Ok(std::mem::take(&mut self.replaced));
+        }
         let Some((partition, mut reader)) = self.readers.pop() else {
             if self.updates.is_empty() {
                 self.poll().await?;
@@ -117,7 +126,10 @@ impl Subscription {
         let Some(records) = reader.next().await? else { return Ok(Vec::new()) };
         self.readers.push((partition.clone(), reader));
         if self.table.rows != RowSource::View {
-            return Ok(records.into_iter().map(|it| (1, partition.clone(), it)).collect());
+            let corrected = self.corrected.get(&partition);
+            let rows =
+                records.into_iter().filter(|it| corrected.is_none_or(|all| all.is_current(it)));
+            return Ok(rows.map(|it| (1, partition.clone(), it)).collect());
         }
 
         for record in records {
@@ -170,9 +182,12 @@ impl Subscription {
                 if *next < range.end {
                     let start = std::mem::replace(next, range.end);
                     let partition = range.partition.clone();
-                    let reader =
-                        RangeReader::new(self.context.client(), OffsetRange { start, ..range });
-                    self.readers.push((partition, reader));
+                    let first = range.start;
+                    let new = OffsetRange { start, ..range };
+                    if self.table.corrections.is_some() {
+                        self.find_corrections(first, &new).await?;
+                    }
+                    self.readers.push((partition, RangeReader::new(self.context.client(), new)));
                 }
             }
             if !self.readers.is_empty() {
@@ -180,6 +195,16 @@ impl Subscription {
             }
             timer::sleep(&*self.context.client().env().clock, POLL_INTERVAL).await;
         }
+    }
+
+    /// Prepares to read the `new` records of a partition that starts at the offset `first`.
+    async fn find_corrections(&mut self, first: i64, new: &OffsetRange) -> Result<()> {
+        let client = self.context.client();
+        let corrected = CorrectedRows::read(client, new.clone(), self.memory.new_empty()).await?;
+        let replaced = corrected.replaced_before(client, first, new).await?;
+        self.replaced.extend(replaced.into_iter().map(|it| (-1, new.partition.clone(), it)));
+        self.corrected.insert(new.partition.clone(), corrected);
+        Ok(())
     }
 
     async fn decode(&mut self, changes: Vec<Change>) -> Result<RecordBatch> {

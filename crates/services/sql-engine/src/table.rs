@@ -8,6 +8,7 @@ use keld_schemas::TypeTree;
 use serde::{Deserialize, Serialize};
 
 use crate::SourceKinds;
+use crate::corrections::Corrections;
 use crate::decode::envelope;
 use crate::types::{Column, ColumnType, FieldEncoding};
 
@@ -31,6 +32,9 @@ pub struct TableSpec {
     pub columns: Vec<Column>,
     /// The records that are rows.
     pub rows: RowSource,
+    /// Set if the table has the records of a stream that corrects its rows.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub corrections: Option<Corrections>,
     /// Whether the columns come from a statement, so that other fields are left out on purpose.
     pub is_declared: bool,
     /// Whether keys may be in the Schema Registry's wire format.

@@ -15,11 +15,12 @@ use datafusion::logical_expr::{
     lit,
 };
 use datafusion::physical_expr::PhysicalExpr;
+use keld_sql_engine::corrections::Corrections;
 use keld_sql_engine::definitions::View;
 use keld_sql_engine::table::RowSource;
 use keld_sql_engine::types::{Column, ColumnType};
 use keld_sql_engine::{ErrorKind, Planned, Result, Semantics, StatementContext, TopicTable};
-use keld_streams::{BatchOutput, Topology};
+use keld_streams::{BatchOutput, Stream, Topology};
 
 use crate::changes::{Change, RowCodec, json_array, schema_of};
 use crate::operators::input_guard::InputGuard;
@@ -35,6 +36,7 @@ use time_roles::{TimeRole, role_of};
 pub(crate) use wider_types::continued_arguments;
 
 mod aggregates;
+mod corrections;
 mod event_fields;
 mod events;
 mod expiry;
@@ -125,7 +127,7 @@ pub(crate) fn repartition_topic(application: &str, stage: &str) -> String {
     format!("{application}-{stage}-repartition")
 }
 
-/// The topic with the input records that a stream has dropped as late.
+/// The topic with the input records that were too late for a stream.
 pub(crate) fn late_topic(application: &str) -> String {
     format!("{application}-late")
 }
@@ -143,6 +145,8 @@ pub(crate) struct Compiled {
     /// The type of the argument of each aggregate call.
     pub(crate) arguments: Vec<ColumnType>,
     pub(crate) has_windows: bool,
+    /// Set if the view is a stream that can correct its rows.
+    pub(crate) corrections: Option<Corrections>,
     /// The most event time for which windows and joins hold a row, besides the grace period.
     pub(crate) hold_ms: i64,
     /// The records that the view has before any input.
@@ -176,6 +180,11 @@ struct Compiler<'t, 's> {
     arguments: RefCell<Vec<ColumnType>>,
     first_arguments: Vec<ColumnType>,
     grace_ms: i64,
+    lateness_ms: i64,
+    /// For how long the input streams can correct a row, and the changes of each that does.
+    corrected_ms: Option<i64>,
+    corrected_topics: BTreeMap<String, Stream<'t, (), Change>>,
+    built_ms: i64,
     time_field: Option<String>,
     keep_ms: Option<i64>,
     /// Whether an operator applies `keep_ms`.
@@ -226,6 +235,10 @@ pub(crate) fn compile(
         arguments: RefCell::default(),
         first_arguments: view.first_arguments.clone(),
         grace_ms: view.grace_ms,
+        lateness_ms: view.lateness_ms,
+        corrected_ms: corrections::of_inputs_ms(view),
+        corrected_topics: BTreeMap::new(),
+        built_ms: view.built_ms,
         time_field: view.time_field.clone(),
         keep_ms: view.keep_ms,
         uses_keep: false,
@@ -267,8 +280,12 @@ pub(crate) fn compile(
         flow.initial_rows()?.map(|rows| sink.records(&rows, &now)).transpose()?.unwrap_or_default();
     let mut columns = sink.columns();
     keld_sql_engine::keep_zones(&mut columns, planned);
+    let corrections = compiler.output_corrections(&flow, &sink);
     // A sink would take these rows for a snapshot of the whole view, and delete the others.
     let records = match view.is_materialized || !matches!(flow.upstream, Upstream::Topic(..)) {
+        _ if corrections.is_some() => {
+            corrections::write(flow, sink).without_headers("__keld.snapshot")
+        }
         true => flow
             .finish(view.is_materialized, move |changes, times| sink.records(changes, times))
             .without_headers("__keld.snapshot"),
@@ -285,13 +302,16 @@ pub(crate) fn compile(
         [only] if compiler.stages.len() == 1 => only,
         _ => 1,
     };
+    drop(compiler.corrected_topics);
     let Compiler { stages, layout, has_windows, hold_ms, lookups, notices, topics, .. } = compiler;
     drop(topics);
     if has_windows {
         topology.chain_windows();
-        let [grace, alignment] =
-            [view.grace_ms, alignment_ms].map(|it| Duration::from_millis(it.unsigned_abs()));
-        topology.save_late_inputs(&late_topic(&view.application), grace, alignment);
+        let [grace, alignment] = [view.grace_ms + view.lateness_ms, alignment_ms]
+            .map(|it| Duration::from_millis(it.unsigned_abs()));
+        if !view.drops_late {
+            topology.save_late_inputs(&late_topic(&view.application), grace, alignment);
+        }
         topology.use_watermarks(Duration::from_millis(view.idle_timeout_ms.unsigned_abs()));
     }
     Ok(Compiled {
@@ -302,6 +322,7 @@ pub(crate) fn compile(
         state_expressions: prepare::state_expressions(&plan, false),
         arguments,
         has_windows,
+        corrections,
         hold_ms,
         initial,
         lookups,
@@ -427,14 +448,14 @@ impl<'t> Compiler<'t, '_> {
                 .iter()
                 .map(|it| if is_time(it) { TimeRole::RecordTime } else { TimeRole::None })
                 .collect();
-            let upstream = Upstream::Topic(stream, source);
+            let upstream = self.records(stream, source);
             return self.expiring(Flow {
                 upstream,
                 steps: Vec::new(),
                 schema,
                 roles,
                 delay_ms: 0,
-                is_updating: false,
+                is_updating: table.corrections.is_some(),
                 initial: None,
             });
         }
@@ -484,9 +505,10 @@ impl<'t> Compiler<'t, '_> {
             }
         };
         let roles = (0..schema.fields().len()).map(common).collect();
+        let needs_ids = self.is_materialized || self.lateness_ms > 0 || self.corrected_ms.is_some();
         let streams = branches.into_iter().enumerate().map(|(number, branch)| {
             let (codec, number) = (codec.clone(), number.to_string());
-            branch.finish(self.is_materialized, move |changes, timestamps| {
+            branch.finish(needs_ids, move |changes, timestamps| {
                 let outputs = changes.origins.iter().zip(codec.encode(&changes.rows)?).map(
                     |(origin, row)| {
                         let value = Change {

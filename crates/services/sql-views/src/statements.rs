@@ -56,6 +56,9 @@ pub use warnings::{warn_about_views, watch_view};
 pub(crate) const APPLICATION_PREFIX: &str = keld_definitions::sql::APPLICATION_PREFIX;
 
 const DEFAULT_GRACE: &str = "5 seconds";
+
+/// Covers a producer's outage, while a join or `OVER` stores only this much of its input.
+const DEFAULT_LATENESS: &str = "1 hour";
 const DEFAULT_IDLE_TIMEOUT: &str = "10 seconds";
 
 const POLL_INTERVAL: Duration = Duration::from_millis(25);

@@ -46,6 +46,7 @@ pub async fn retyped(
             let declared = old.is_declared.then_some(&old.columns[..]);
             let mut table = of_topic(context, &old.topic, is_latest, declared).await?;
             table.inherit_widths(old);
+            table.corrections = old.corrections;
             table
         }
     };

@@ -83,6 +83,8 @@ pub(super) fn parse_create(parser: &mut Parser<'_>, source: &Source<'_>) -> Resu
             "numbers",
             "format",
             "grace",
+            "lateness",
+            "late",
             "idle_timeout",
             "time",
             "keep",

@@ -25,6 +25,7 @@ use crate::operators::aggregate::{
 use crate::operators::panes::Panes;
 use crate::operators::stateless::Step;
 use crate::operators::window_keys::split_time;
+use crate::operators::window_values::WindowValues;
 
 /// The most changes of groups that are merged before they update the state.
 const COMBINED_RECORDS: usize = 8192;
@@ -63,7 +64,7 @@ impl<'t> Compiler<'t, '_> {
         // One instant is a window too, such as the end of a session or the start of a closed window.
         let instant = key_roles.iter().position(|role| *role == TimeRole::RecordTime);
         let window = window.or(instant.map(|key| (key, 0, 1)));
-        let delay_ms = input.delay_ms;
+        let (delay_ms, is_corrected) = (input.delay_ms, input.is_updating);
         // A materialized view updates old windows, so they are ordinary groups there.
         let window = window.filter(|_| !self.is_materialized);
         if window.is_none() && !self.is_materialized {
@@ -147,19 +148,22 @@ impl<'t> Compiler<'t, '_> {
         let windows = Windows::Tumbling { size: Duration::from_millis(1), grace };
         if self.splits_distinct_values && calls.0.iter().any(|call| call.keeps_values) {
             let store = format!("{name}-distinct");
-            partials = partials.process(&store, WindowDistinct(calls.clone()));
-            // The values must outlive their window, which closes 1 ms after its grace period.
-            self.topology.forget_behind_watermark(&store, grace + Duration::from_secs(1));
+            partials = match is_corrected {
+                true => partials.process(&store, WindowValues(calls.clone())),
+                false => partials.process(&store, WindowDistinct(calls.clone())),
+            };
+            self.topology
+                .forget_behind_watermark(&store, self.lateness(delay_ms).retention(size_ms - 1));
         }
         let (start, add) = (calls.clone(), calls.clone());
-        let closed = partials.group_by_key().windowed(windows).on_close();
-        let closed = closed.aggregate(
+        let lateness = Duration::from_millis(self.lateness_ms.unsigned_abs());
+        let closed = partials.group_by_key().windowed(windows).update_late(lateness).aggregate(
             &name,
             move || start.empty(),
             move |_, change, state| add.merge(state, change),
         );
-        let rows = closed.to_stream().flat_map(move |window, state| {
-            state.clone().map(|state| ((), calls.close(&window.key, state)))
+        let rows = closed.to_changes().flat_map(move |window, (before, after)| {
+            calls.correct(&window.key, [before, after]).into_iter().map(|change| ((), change))
         });
         let rows = match days {
             Some(days) => local_days::at_day_start(&rows, days),
@@ -168,7 +172,7 @@ impl<'t> Compiler<'t, '_> {
         self.has_windows = true;
         self.hold_ms += size_ms;
 
-        let mut flow = Flow::of_changes(rows, codec, schema, false);
+        let mut flow = Flow::of_changes(rows, codec, schema, self.lateness_ms > 0);
         flow.delay_ms = delay_ms + size_ms;
         for (key, role) in key_roles.into_iter().enumerate() {
             let bounds = [TimeRole::WindowStart(size_ms), TimeRole::WindowEnd(size_ms)];

@@ -121,6 +121,7 @@ impl EventEncoder {
                     id: text(&origin.id),
                     row: text(&encoded[row]),
                     arguments: arguments.iter().map(|it| it[row].clone()).collect(),
+                    is_retraction: origin.weight < 0,
                 };
                 check_size(&value)?;
                 let timestamp = value.timestamp();
@@ -179,6 +180,10 @@ impl<'t> Compiler<'t, '_> {
         let schema = Arc::new(source.table.schema().project(&[column])?);
         let times = TopicSource { projection: vec![column], schema, ..source.clone() };
         let extract = move |_: &Option<Bytes>, value: &Option<Bytes>, headers: &[Header]| {
+            // A tombstone takes the time of the row that it deletes.
+            if value.is_none() && times.table.corrections.is_some() {
+                return Some(0);
+            }
             let value = value.clone();
             let record = Record {
                 offset: Offset::ZERO,

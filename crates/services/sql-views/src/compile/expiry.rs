@@ -22,10 +22,10 @@ impl<'t> Compiler<'t, '_> {
         let encoder = codec.clone();
         let rows = scan.finish(true, move |changes, timestamps| {
             let rows = changes.origins.iter().zip(encoder.encode(&changes.rows)?);
-            let outputs = rows.map(|(Origin { input, id, .. }, value)| BatchOutput {
+            let outputs = rows.map(|(Origin { input, weight, id, .. }, value)| BatchOutput {
                 input: *input,
                 key: id.clone(),
-                value,
+                value: if *weight > 0 { value } else { bytes::Bytes::new() },
                 timestamp: timestamps[*input],
             });
             Ok(outputs.collect())

@@ -21,6 +21,8 @@ pub(super) type TopicStream<'t> = Stream<'t, Option<Bytes>, Option<Bytes>>;
 #[derive(Clone)]
 pub(super) enum Upstream<'t> {
     Topic(TopicStream<'t>, TopicSource),
+    /// The records of a stream that corrects its rows, as changes.
+    Corrected(Stream<'t, (), Change>, TopicSource),
     Changes(Stream<'t, (), Change>, RowCodec),
 }
 
@@ -106,6 +108,16 @@ impl<'t> Flow<'t> {
                     let decoded = source.decode(&source::records(inputs), needs_ids);
                     run(
                         decoded.map(|it| it.changes),
+                        inputs.iter().map(|it| it.timestamp).collect(),
+                    )
+                })
+            }
+            Upstream::Corrected(stream, source) => {
+                stream.flat_map_batches(BATCH_RECORDS, move |inputs| {
+                    run(
+                        source.decode_versions(
+                            &inputs.iter().map(|it| &it.value).collect::<Vec<_>>(),
+                        ),
                         inputs.iter().map(|it| it.timestamp).collect(),
                     )
                 })

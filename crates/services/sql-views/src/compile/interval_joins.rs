@@ -107,6 +107,7 @@ impl<'t> Compiler<'t, '_> {
         // One task reads two topics in timestamp order, which keeps the state small. But a topic
         // that is merged with a result of its own records would wait for its own watermark.
         let is_direct = [&left, &right].iter().all(|it| matches!(it.upstream, Upstream::Topic(..)));
+        let is_updating = left.is_updating || right.is_updating || is_outer && self.lateness_ms > 0;
         let left = keyed(left, (left_key, left_codec), LEFT, is_outer, Some(left_time));
         let right = keyed(right, (right_key, right_codec), RIGHT, false, Some(right_time));
         let both = match is_direct {
@@ -116,12 +117,12 @@ impl<'t> Compiler<'t, '_> {
 
         let condition = self.physical(join.filter.as_ref().unwrap_or(&lit(true)), &joined)?;
         let outer = is_outer.then(|| (Arc::clone(&condition), codec.clone()));
-        let grace_ms = self.grace_ms + delay_ms;
+        let lateness = self.lateness(delay_ms);
         let rows = both.process_with_stores(&name, |stores| {
-            IntervalJoin::new(stores, &name, distance_ms, grace_ms, outer)
+            IntervalJoin::new(stores, &name, distance_ms, lateness, outer)
         });
 
-        let mut flow = Flow::of_changes(rows, codec, schema, false);
+        let mut flow = Flow::of_changes(rows, codec, schema, is_updating);
         flow.delay_ms = delay_ms + distance_ms + 1;
         self.hold_ms += flow.delay_ms;
         flow.roles[left_time] = TimeRole::RecordTime;

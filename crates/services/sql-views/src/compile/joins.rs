@@ -159,12 +159,14 @@ impl<'t> Compiler<'t, '_> {
             is_outer,
             schema: Arc::clone(&flow.schema),
         };
-        flow.steps.push(Arc::new(Step::Lookup(Box::new(move |changes| join.apply(changes)))));
-        Ok(flow)
+        self.look_up(flow, join)
     }
 
     /// The table and the operators of `plan`, if it only filters and projects the latest rows.
-    fn lookup_source(&self, plan: &LogicalPlan) -> Result<Option<(TopicSource, Vec<Arc<Step>>)>> {
+    pub(super) fn lookup_source(
+        &self,
+        plan: &LogicalPlan,
+    ) -> Result<Option<(TopicSource, Vec<Arc<Step>>)>> {
         let (input, step) = match plan {
             LogicalPlan::TableScan(scan) => {
                 let source =

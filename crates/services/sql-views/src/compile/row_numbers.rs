@@ -142,8 +142,11 @@ impl<'t> Compiler<'t, '_> {
                 .to_owned(),
         );
         roles.push(TimeRole::None);
-        let rows = keyed.process(&name, FirstArrival { field });
-        Ok(Flow { roles, delay_ms, ..Flow::of_changes(rows, codec, schema, false) })
+        let rows = match is_updating {
+            true => keyed.process(&name, TopRows { limit, is_updating, field }),
+            false => keyed.process(&name, FirstArrival { field }),
+        };
+        Ok(Flow { roles, delay_ms, ..Flow::of_changes(rows, codec, schema, is_updating) })
     }
 
     pub(super) fn sort_key(&self, order: &[SortExpr], schema: &DFSchema) -> Result<SortKey> {

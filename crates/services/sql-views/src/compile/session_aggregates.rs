@@ -13,6 +13,7 @@ use super::time_roles::TimeRole;
 use super::window_functions::{common_session_gap, event_time, window_calls};
 use crate::changes::{RowCodec, schema_of};
 use crate::operators::aggregate::{Calls, FIELD_PREFIX, PartialAggregate};
+use crate::operators::lateness::Lateness;
 use crate::operators::session_aggregate::{Session, SessionAggregate};
 use crate::operators::window_keys::WindowKey;
 
@@ -25,6 +26,11 @@ impl<'t> Compiler<'t, '_> {
         };
         let bounds = window_calls(window)?;
         let Some(gap_ms) = common_session_gap(&bounds) else { return Ok(None) };
+
+        // Only its rows show where a session ends without one of them.
+        if self.may_be_corrected(&window.input)? {
+            return Ok(None);
+        }
 
         let (groups, results) = exprs.split_at(aggregate.group_expr.len());
         let input_schema = window.input.schema();
@@ -71,7 +77,7 @@ impl<'t> Compiler<'t, '_> {
         };
 
         let name = self.add_stage("sessions", &format!("aggregates {}", codec.describe()));
-        let (grace_ms, delay_ms) = (self.grace_ms + input.delay_ms, input.delay_ms + 1);
+        let (lateness, delay_ms) = (self.lateness(input.delay_ms), input.delay_ms + 1);
         let instants = input.finish(false, move |changes, timestamps| {
             partial.apply(changes, timestamps)?.into_iter().map(Session::of_instant).collect()
         });
@@ -84,8 +90,22 @@ impl<'t> Compiler<'t, '_> {
         };
         let mut roles: Vec<TimeRole> = keys.iter().map(role).collect();
         roles.resize(codec.columns.len(), TimeRole::None);
-        let sessions = SessionAggregate { gap_ms, grace_ms, keys, calls };
-        let rows = instants.repartition(&name).process(&name, sessions);
-        Ok(Some(Flow { roles, delay_ms, ..Flow::of_changes(rows, codec, schema, false) }))
+        let closed = self.closed_sessions(&name, lateness);
+        let rows = instants.repartition(&name).process_with_stores(&name, |stores| {
+            let closed = closed.as_ref().map(|name| stores.key_value(name));
+            SessionAggregate { gap_ms, lateness, closed, keys, calls }
+        });
+        Ok(Some(Flow {
+            roles,
+            delay_ms,
+            ..Flow::of_changes(rows, codec, schema, closed.is_some())
+        }))
+    }
+
+    /// Names the store of the closed sessions and limits its state, if late rows count.
+    fn closed_sessions(&self, name: &str, lateness: Lateness) -> Option<String> {
+        let store = (lateness.late_ms > 0).then(|| format!("{name}-closed"))?;
+        self.topology.forget_behind_watermark(&store, lateness.retention(0));
+        Some(store)
     }
 }

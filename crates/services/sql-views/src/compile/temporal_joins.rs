@@ -82,15 +82,21 @@ impl<'t> Compiler<'t, '_> {
         let codec = RowCodec::named(&schema, fields.map(|it| it.name.clone()))?;
 
         let delay_ms = left.delay_ms;
-        let is_direct = matches!(left.upstream, Upstream::Topic(..));
+        let is_corrected = self.lateness_ms > 0 || left.is_updating || right.is_updating;
+        let is_direct = matches!(left.upstream, Upstream::Topic(..)) && !right.is_updating;
         let lookups = EventEncoder::of_side(LOOKUP, left_key, left_time, left_codec, is_outer);
         let versions = EventEncoder::of_side(VERSION, right_key, right_time, right_codec, false);
         let sides = [lookups.attach(left), ends.merge(&versions.attach(right))];
         let (name, merged) = self.merge_sides(sides, is_direct, &codec.describe());
-        let rows = in_time_order(&merged, &name, self.grace_ms + delay_ms, &[])
-            .process(&name, TemporalJoin { is_outer });
+        let (lateness, versioned) = (self.lateness(delay_ms), TemporalJoin { is_outer });
+        let rows = match is_corrected {
+            true => self.replay(&merged, &name, lateness, None, versioned),
+            false => {
+                in_time_order(&merged, &name, lateness.grace_ms, &[]).process(&name, versioned)
+            }
+        };
 
-        let mut flow = Flow::of_changes(rows, codec, schema, false);
+        let mut flow = Flow::of_changes(rows, codec, schema, self.lateness_ms > 0);
         flow.delay_ms = delay_ms + 1;
         flow.roles[left_time] = TimeRole::RecordTime;
         if !is_outer {

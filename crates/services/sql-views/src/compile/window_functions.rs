@@ -12,14 +12,16 @@ use keld_sql_engine::types::ColumnType;
 use keld_sql_engine::windows::{SESSION_END, SESSION_START};
 
 use super::Compiler;
+use super::corrections::by_group;
 use super::events::{EventEncoder, EventOrder};
 use super::flow::Flow;
 use super::prepare::unsupported;
 use super::time_roles::{TimeRole, shifted_column};
 use crate::changes::{RowCodec, schema_of};
 use crate::operators::aggregate::{ArgumentOrder, CallInput};
-use crate::operators::running::{Frame, Running, RunningCall};
-use crate::operators::sessions::Sessions;
+use crate::operators::running::{Frame, Running, RunningCall, RunningCalls};
+use crate::operators::session_rows::SessionRows;
+use crate::operators::sessions::{SessionBounds, Sessions};
 use crate::operators::time_order::in_time_order;
 
 /// The most rows that a function looks back, because a group's history is one state entry.
@@ -88,8 +90,8 @@ pub(super) fn event_time(
     else {
         return Err(unsupported("OVER in a stream, unless it is ordered by the event time")
             .with_hint(
-                "a stream cannot take a row back: start ORDER BY with _time or the column of the \
-                 option time, or use row_number() in a materialized view",
+                "start ORDER BY with _time or the column of the option time, or use row_number() in \
+                 a materialized view",
             ));
     };
 
@@ -155,7 +157,8 @@ impl<'t> Compiler<'t, '_> {
             codec: RowCodec::numbered(&input.schema, "")?,
         };
         let name = self.add_stage(if gap_ms.is_some() { "sessions" } else { "over" }, &layout);
-        let grace_ms = self.grace_ms + input.delay_ms;
+        let lateness = self.lateness(input.delay_ms);
+        let is_corrected = self.lateness_ms > 0 || input.is_updating;
         let delay_ms = input.delay_ms + 1;
         let events = encoder.attach(input).repartition(&name);
         self.has_windows = true;
@@ -168,13 +171,22 @@ impl<'t> Compiler<'t, '_> {
             {
                 *role = TimeRole::RecordTime;
             }
-            in_time_order(&events, &name, grace_ms, &[gap_ms]).process_with_stores(
-                &name,
-                |stores| {
-                    let last_times = stores.key_value(&format!("{name}-last"));
-                    Sessions { gap_ms, is_end, columns, last_times }
-                },
-            )
+            let bounds = SessionBounds { gap_ms, is_end, columns };
+            if is_corrected {
+                let closed = format!("{name}-closed");
+                self.topology.forget_behind_watermark(&closed, lateness.retention(0));
+                by_group(&events).process_with_stores(&name, |stores| SessionRows {
+                    bounds,
+                    lateness,
+                    closed: stores.key_value(&closed),
+                })
+            } else {
+                let ordered = in_time_order(&events, &name, lateness.grace_ms, &[gap_ms]);
+                ordered.process_with_stores(&name, |stores| Sessions {
+                    bounds,
+                    last_times: stores.key_value(&format!("{name}-last")),
+                })
+            }
         } else {
             roles[time] = TimeRole::RecordTime;
             let keep_ms = self.keep_ms;
@@ -186,13 +198,19 @@ impl<'t> Compiler<'t, '_> {
                         .to_owned(),
                 );
             }
-            let timers: Vec<i64> = std::iter::once(0).chain(keep_ms).collect();
-            in_time_order(&events, &name, grace_ms, &timers).process_with_stores(&name, |stores| {
-                let groups = stores.key_value(&format!("{name}-groups"));
-                Running { calls: running, columns, keep_ms, groups }
-            })
+            let calls = RunningCalls { calls: running, columns, keep_ms };
+            if is_corrected {
+                self.replay(&events, &name, lateness, keep_ms, calls)
+            } else {
+                let timers: Vec<i64> = std::iter::once(0).chain(keep_ms).collect();
+                let ordered = in_time_order(&events, &name, lateness.grace_ms, &timers);
+                ordered.process_with_stores(&name, |stores| Running {
+                    calls,
+                    groups: stores.key_value(&format!("{name}-groups")),
+                })
+            }
         };
-        Ok(Flow { roles, delay_ms, ..Flow::of_changes(rows, codec, schema, false) })
+        Ok(Flow { roles, delay_ms, ..Flow::of_changes(rows, codec, schema, self.lateness_ms > 0) })
     }
 
     fn running_call(

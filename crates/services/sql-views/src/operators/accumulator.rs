@@ -101,6 +101,9 @@ pub(crate) struct Accumulator {
     summary: Option<String>,
     #[serde(rename = "e", skip_serializing_if = "is_default")]
     pub(crate) extreme: Option<Value>,
+    /// In a change, whether `extreme` is that of all rows, because a value was taken back.
+    #[serde(skip)]
+    pub(crate) replaces_extreme: bool,
     /// The number of rows with each value that has not been [counted](Self::count).
     #[serde(rename = "v", skip_serializing_if = "is_default", with = "pairs")]
     pub(crate) values: BTreeMap<Value, i64>,
@@ -268,6 +271,9 @@ impl Accumulator {
         self.rests += other.rests;
         self.floats.merge(&other.floats);
         self.squares.merge(&other.squares);
+        if other.replaces_extreme {
+            self.extreme = None;
+        }
         other.extreme.iter().for_each(|value| self.offer(call, value));
         for (value, weight) in &other.values {
             *self.values.entry(value.clone()).or_default() += weight;

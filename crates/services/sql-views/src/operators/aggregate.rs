@@ -35,7 +35,7 @@ const PARTIAL_BYTES_MAX: usize = 4 << 20;
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct GroupState {
     rows: i64,
-    calls: Vec<Accumulator>,
+    pub(super) calls: Vec<Accumulator>,
 }
 
 impl Json for GroupState {}
@@ -224,11 +224,11 @@ impl Processor for WindowDistinct {
 }
 
 /// The start of the state keys of one call's values in one group.
-fn values_prefix(key: &[u8], call: usize) -> Vec<u8> {
+pub(super) fn values_prefix(key: &[u8], call: usize) -> Vec<u8> {
     [key, format!("\0{call}\0").as_bytes()].concat()
 }
 
-fn value_entry(prefix: &[u8], value: &Value) -> Result<Bytes, ProcessError> {
+pub(super) fn value_entry(prefix: &[u8], value: &Value) -> Result<Bytes, ProcessError> {
     let mut entry = Vec::with_capacity(prefix.len() + 32);
     entry.extend_from_slice(prefix);
     serde_json::to_writer(&mut entry, value).map_err(ProcessError::new)?;
@@ -271,11 +271,23 @@ impl Calls {
     /// The result of a closed window, including the distinct values that its own state holds.
     pub(crate) fn close(&self, key: &Bytes, mut state: GroupState) -> Change {
         for (accumulator, call) in state.calls.iter_mut().zip(&*self.0) {
-            std::mem::take(&mut accumulator.values)
-                .keys()
-                .for_each(|it| accumulator.count(call, it, 1));
+            let values = std::mem::take(&mut accumulator.values);
+            for (value, _) in values.iter().filter(|(_, rows)| **rows > 0) {
+                accumulator.count(call, value, 1);
+            }
         }
         Change { weight: 1, id: key.clone(), row: self.row(key, &state) }
+    }
+
+    /// The changes of a closed window's row between two states.
+    pub(crate) fn correct(&self, key: &Bytes, states: [&Option<GroupState>; 2]) -> Vec<Change> {
+        let [before, after] = states.map(|state| {
+            state.as_ref().filter(|it| it.rows > 0).map(|it| self.close(key, it.clone()))
+        });
+        if before == after {
+            return Vec::new();
+        }
+        before.map(|it| Change { weight: -1, ..it }).into_iter().chain(after).collect()
     }
 
     /// The row of a group: its keys, then its results.

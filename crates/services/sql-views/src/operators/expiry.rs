@@ -18,7 +18,7 @@ const TIMER_MS_MAX: i64 = 10_000;
 const SLOT_PREFIX: &[u8] = b"s";
 const ROW_PREFIX: &[u8] = b"r";
 
-/// Gets rows that are keyed by their IDs.
+/// Gets rows that are keyed by their IDs. An empty one takes back the row with that ID and timestamp.
 ///
 /// The state has `'r', slot, ID` → row, and an entry `'s', slot` for each slot with rows. A slot is
 /// the time of expiry in Unix milliseconds (8 bytes, big-endian).
@@ -50,16 +50,23 @@ impl Processor for Expiry {
         // A producer whose clock is ahead must not pin its rows.
         let now_ms = context.wall_clock_ms();
         let expiry_ms = timestamp.min(now_ms) + self.keep_ms;
+        let slot = ((expiry_ms / self.slot_ms() + 1) * self.slot_ms()).to_be_bytes();
+        let row_key = Bytes::from([ROW_PREFIX, &slot[..], &key[..]].concat());
+        if value.is_empty() {
+            let Some(row) = context.get(&row_key)? else { return Ok(()) };
+            context.remove(&row_key)?;
+            let change = Change { weight: -1, id: key.clone(), row };
+            return context.forward(Record { key: &(), value: &change, timestamp });
+        }
         if expiry_ms <= now_ms {
             return Ok(());
         }
 
-        let slot = ((expiry_ms / self.slot_ms() + 1) * self.slot_ms()).to_be_bytes();
         let slot_key = Bytes::from([SLOT_PREFIX, &slot[..]].concat());
         if context.get(&slot_key)?.is_none() {
             context.put(&slot_key, &Bytes::from_static(SLOT_PREFIX))?;
         }
-        context.put(&Bytes::from([ROW_PREFIX, &slot[..], &key[..]].concat()), value)?;
+        context.put(&row_key, value)?;
 
         let change = Change { weight: 1, id: key.clone(), row: value.clone() };
         context.forward(Record { key: &(), value: &change, timestamp })

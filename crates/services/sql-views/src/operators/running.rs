@@ -7,6 +7,7 @@ use keld_streams::{Context, Json, KeyValueStore, ProcessError, Processor, Record
 use serde::{Deserialize, Serialize};
 
 use super::accumulator::{Accumulator, Call, Value};
+use super::replay::RowFunction;
 use super::time_order::{Event, Ordered, state_key};
 use crate::changes::Change;
 
@@ -30,17 +31,22 @@ pub(crate) enum Frame {
     Preceding(usize),
 }
 
+/// The window functions of one `OVER` clause.
+pub(crate) struct RunningCalls {
+    pub(crate) calls: Vec<RunningCall>,
+    /// The number of columns of the input.
+    pub(crate) columns: usize,
+    /// The time without a row after which a group starts again.
+    pub(crate) keep_ms: Option<i64>,
+}
+
 /// Computes window functions over rows that arrive in time order. The first timer expires at once,
 /// and the second after `keep_ms`.
 ///
 /// The state has `group, NUL, position` → row, for the newest row and its peers until they are
 /// complete.
 pub(crate) struct Running {
-    pub(crate) calls: Vec<RunningCall>,
-    /// The number of columns of the input.
-    pub(crate) columns: usize,
-    /// The time without a row after which a group starts again.
-    pub(crate) keep_ms: Option<i64>,
+    pub(crate) calls: RunningCalls,
     pub(crate) groups: KeyValueStore<Bytes, History>,
 }
 
@@ -69,7 +75,7 @@ impl RunningCall {
     }
 }
 
-impl Running {
+impl RunningCalls {
     fn add_to_totals(&self, frame: Frame, event: &Event, history: &mut History) {
         for ((call, total), argument) in
             self.calls.iter().zip(&mut history.totals).zip(&event.arguments)
@@ -99,6 +105,52 @@ impl Running {
         }
     }
 
+    /// Makes `event` the newest row of `history`, which starts again after `keep_ms`.
+    fn move_to(&self, event: &Event, history: &mut History) {
+        if self.keep_ms.is_some_and(|it| event.timestamp() - history.micros / 1000 > it) {
+            *history = History::default();
+        }
+        history.micros = event.micros;
+        history.order.clone_from(&event.order);
+    }
+
+    /// Adds `peers` to `history`, and returns their results.
+    fn add_peers(&self, peers: &[&Event], history: &mut History) -> Vec<Change> {
+        let rows_back = self.calls.iter().map(RunningCall::rows_back).max().unwrap_or(0);
+        // An unused count would keep a replay from ending early.
+        let counts_rows = self.calls.iter().any(|it| matches!(it, RunningCall::RowNumber));
+        history.totals.resize(self.calls.len(), Accumulator::default());
+        for event in peers {
+            self.add_to_totals(Frame::ThroughPeers, event, history);
+        }
+
+        let add = |event: &&Event| {
+            history.rows += i64::from(counts_rows);
+            history.recent.push_front(event.arguments.clone());
+            self.add_to_totals(Frame::ThroughRow, event, history);
+            let results: Vec<String> =
+                (0..self.calls.len()).map(|index| self.result(index, history)).collect();
+            history.recent.truncate(rows_back);
+            event.extended(self.columns, &results)
+        };
+        peers.iter().map(add).collect()
+    }
+}
+
+impl RowFunction for RunningCalls {
+    type State = History;
+
+    fn advance(&self, history: &mut History, rows: &[&Event]) -> Vec<Change> {
+        let mut results = Vec::with_capacity(rows.len());
+        for peers in rows.chunk_by(|a, b| (a.micros, &a.order) == (b.micros, &b.order)) {
+            self.move_to(peers[0], history);
+            results.extend(self.add_peers(peers, history));
+        }
+        results
+    }
+}
+
+impl Running {
     /// Passes on the stored peers.
     fn flush(
         &self,
@@ -106,23 +158,10 @@ impl Running {
         history: &mut History,
         context: &mut Context<'_, Self>,
     ) -> Result<(), ProcessError> {
-        let rows_back = self.calls.iter().map(RunningCall::rows_back).max().unwrap_or(0);
         let peers = context.with_prefix(&state_key(key, ""))?;
-        history.totals.resize(self.calls.len(), Accumulator::default());
-        for (_, event) in &peers {
-            self.add_to_totals(Frame::ThroughPeers, event, history);
-        }
-
-        for (entry, event) in peers {
-            history.rows += 1;
-            history.recent.push_front(event.arguments.clone());
-            self.add_to_totals(Frame::ThroughRow, &event, history);
-            let results: Vec<String> =
-                (0..self.calls.len()).map(|index| self.result(index, history)).collect();
-            history.recent.truncate(rows_back);
-
-            context.remove(&entry)?;
-            let value = event.extended(self.columns, &results);
+        let events: Vec<&Event> = peers.iter().map(|(_, event)| event).collect();
+        for ((entry, event), value) in peers.iter().zip(self.calls.add_peers(&events, history)) {
+            context.remove(entry)?;
             context.forward(Record { key: &(), value: &value, timestamp: event.timestamp() })?;
         }
         Ok(())
@@ -161,13 +200,7 @@ impl Processor for Running {
                 if (history.micros, &history.order) != (event.micros, &event.order) {
                     self.flush(key, &mut history, context)?;
                 }
-                // In a backfill, the second timer has not fired yet.
-                if self.keep_ms.is_some_and(|it| event.timestamp() - history.micros / 1000 > it) {
-                    history = History::default();
-                }
-
-                history.micros = event.micros;
-                history.order.clone_from(&event.order);
+                self.calls.move_to(event, &mut history);
                 context.put(&state_key(key, &event.position()), event)?;
                 self.groups.put(context, key, &history)
             }

@@ -4,9 +4,12 @@ use std::time::Duration;
 
 use bytes::{BufMut as _, Bytes};
 use keld_sql_engine::Result;
-use keld_streams::{BadData, BatchOutput, Context, Data, ProcessError, Processor, Record};
+use keld_streams::{
+    BadData, BatchOutput, Context, Data, KeyValueStore, ProcessError, Processor, Record,
+};
 
 use super::aggregate::{Calls, GroupState};
+use super::lateness::Lateness;
 use super::window_keys::{WindowKey, split_time, with_window};
 use crate::changes::Change;
 
@@ -27,8 +30,9 @@ pub(crate) struct Session {
 /// Each entry has a timer that is not later than its last row.
 pub(crate) struct SessionAggregate {
     pub(crate) gap_ms: i64,
-    /// How far a row can be behind the watermark.
-    pub(crate) grace_ms: i64,
+    pub(crate) lateness: Lateness,
+    /// The closed sessions under the same keys, if late rows count. They expire by their ends.
+    pub(crate) closed: Option<KeyValueStore<Bytes, Session>>,
     pub(crate) keys: Vec<WindowKey>,
     pub(crate) calls: Calls,
 }
@@ -70,6 +74,41 @@ impl Session {
     }
 }
 
+impl SessionAggregate {
+    fn end_ms(&self, session: &Session) -> i64 {
+        session.last / 1000 + self.gap_ms
+    }
+
+    /// Adds the row of the session with the state key `entry`, or takes it back.
+    fn forward(
+        &self,
+        weight: i8,
+        (entry, session): (&Bytes, Session),
+        context: &mut Context<'_, Self>,
+    ) -> Result<(), ProcessError> {
+        let group = &entry[..entry.len().saturating_sub(SUFFIX_BYTES)];
+        let bounds = [session.start, session.last + self.gap_ms * 1000];
+        let timestamp = self.end_ms(&session);
+        let row = self.calls.close(&with_window(&self.keys, group, bounds)?, session.state);
+        context.forward(Record { key: &(), value: &Change { weight, ..row }, timestamp })
+    }
+
+    fn close(
+        &self,
+        entry: &Bytes,
+        session: Session,
+        context: &mut Context<'_, Self>,
+    ) -> Result<(), ProcessError> {
+        let end_ms = self.end_ms(&session);
+        if let Some(closed) = &self.closed
+            && !self.lateness.is_expired(end_ms, context.watermark())
+        {
+            closed.put_at(context, entry, &session, end_ms)?;
+        }
+        self.forward(1, (entry, session), context)
+    }
+}
+
 impl Processor for SessionAggregate {
     type Key = Bytes;
     type Value = Session;
@@ -85,7 +124,8 @@ impl Processor for SessionAggregate {
         Record { key, value: instant, timestamp }: Record<'_, Bytes, Session>,
         context: &mut Context<'_, Self>,
     ) -> Result<(), ProcessError> {
-        if timestamp + self.grace_ms < context.watermark() {
+        let watermark = context.watermark();
+        if self.lateness.is_expired(timestamp, watermark) {
             context.drop_late();
             return Ok(());
         }
@@ -93,17 +133,34 @@ impl Processor for SessionAggregate {
         // Sessions are more than the gap apart, so an instant can touch only two.
         let gap = self.gap_ms * 1000;
         let newest = state_key(key, instant.last + gap);
-        let mut touched = context.with_prefix_from(&newest[..=key.len()], &newest, 2)?;
-        touched.retain(|(_, session)| instant.start - session.last <= gap);
+        let prefix = &newest[..=key.len()];
+        let is_touched = |(_, session): &(Bytes, Session)| instant.start - session.last <= gap;
+        let mut touched = context.with_prefix_from(prefix, &newest, 2)?;
+        touched.retain(is_touched);
 
         let mut merged = instant.clone();
-        for (_, session) in &touched {
+        let mut merge = |session: &Session| {
             merged.start = merged.start.min(session.start);
             merged.last = merged.last.max(session.last);
             self.calls.merge(&mut merged.state, &session.state);
+        };
+        touched.iter().for_each(|(_, session)| merge(session));
+        if let Some(closed) = &self.closed
+            && self.lateness.is_closed(timestamp, watermark)
+        {
+            let found = closed.with_prefix_from(context, prefix, &newest, 2)?;
+            for (entry, session) in found.into_iter().filter(is_touched) {
+                merge(&session);
+                closed.remove(context, &entry)?;
+                self.forward(-1, (&entry, session), context)?;
+            }
         }
 
+        // A session that touches an open one is open too.
         let entry = state_key(key, merged.start);
+        if self.lateness.is_closed(self.end_ms(&merged), watermark) {
+            return self.close(&entry, merged, context);
+        }
         if touched.iter().all(|(known, _)| *known != entry) {
             context.set_event_timer(&entry, merged.last / 1000)?;
         }
@@ -114,7 +171,7 @@ impl Processor for SessionAggregate {
     }
 
     fn event_timer_delay(&self) -> Option<Duration> {
-        Some(Duration::from_millis((self.gap_ms + self.grace_ms).unsigned_abs()))
+        Some(Duration::from_millis((self.gap_ms + self.lateness.grace_ms).unsigned_abs()))
     }
 
     fn on_event_timer(
@@ -123,17 +180,12 @@ impl Processor for SessionAggregate {
         _: i64,
         context: &mut Context<'_, Self>,
     ) -> Result<(), ProcessError> {
-        let Some(Session { start, last, state }) = context.get(entry)? else { return Ok(()) };
-        let end = last + self.gap_ms * 1000;
-        if end / 1000 + self.grace_ms >= context.watermark() {
-            return context.set_event_timer(entry, last / 1000);
+        let Some(session) = context.get(entry)? else { return Ok(()) };
+        if !self.lateness.is_closed(self.end_ms(&session), context.watermark()) {
+            return context.set_event_timer(entry, session.last / 1000);
         }
         context.remove(entry)?;
-
-        let group = &entry[..entry.len().saturating_sub(SUFFIX_BYTES)];
-        let key = with_window(&self.keys, group, [start, end])?;
-        let value = self.calls.close(&key, state);
-        context.forward(Record { key: &(), value: &value, timestamp: end / 1000 })
+        self.close(entry, session, context)
     }
 }
 
@@ -154,7 +206,8 @@ mod tests {
             let topology = Topology::new();
             let sessions = SessionAggregate {
                 gap_ms: 10,
-                grace_ms: 100,
+                lateness: Lateness { grace_ms: 100, late_ms: 0 },
+                closed: None,
                 keys: vec![WindowKey::Start, WindowKey::End],
                 calls: Calls(Vec::new().into()),
             };

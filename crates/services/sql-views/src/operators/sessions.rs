@@ -7,36 +7,44 @@ use super::accumulator::timestamp_json;
 use super::time_order::{Event, Ordered, state_key};
 use crate::changes::Change;
 
-/// Holds the rows of each group until their session ends. One timer expires after `gap_ms`.
-///
-/// The state has `group, NUL, position` → row.
-pub(crate) struct Sessions {
+/// The columns that `SESSION` adds.
+pub(crate) struct SessionBounds {
     pub(crate) gap_ms: i64,
     /// For each added column, whether it is the end of the session rather than its start.
     pub(crate) is_end: Vec<bool>,
     /// The number of columns of the input.
     pub(crate) columns: usize,
+}
+
+/// Holds the rows of each group until their session ends. One timer expires after the gap.
+///
+/// The state has `group, NUL, position` → row.
+pub(crate) struct Sessions {
+    pub(crate) bounds: SessionBounds,
     /// The time of the last row of each open session, in Unix microseconds.
     pub(crate) last_times: KeyValueStore<Bytes, i64>,
 }
 
-impl Sessions {
-    fn close(
-        &self,
-        key: &Bytes,
-        last_micros: i64,
-        context: &mut Context<'_, Self>,
-    ) -> Result<(), ProcessError> {
-        let rows = context.with_prefix(&state_key(key, ""))?;
-        let start = rows.first().map_or(last_micros, |(_, event)| event.micros);
-        let end = last_micros + self.gap_ms * 1000;
-        let bound = |is_end: &bool| timestamp_json(if *is_end { end } else { start });
+impl SessionBounds {
+    /// The result for each of the sorted rows of a session, with its timestamp.
+    pub(crate) fn rows(&self, session: &[&Event]) -> Vec<(Change, i64)> {
+        let (Some(first), Some(last)) = (session.first(), session.last()) else {
+            return Vec::new();
+        };
+        let end = last.micros + self.gap_ms * 1000;
+        let bound = |is_end: &bool| timestamp_json(if *is_end { end } else { first.micros });
         let bounds: Vec<String> = self.is_end.iter().map(bound).collect();
+        session.iter().map(|it| (it.extended(self.columns, &bounds), it.timestamp())).collect()
+    }
+}
 
-        for (entry, event) in rows {
-            context.remove(&entry)?;
-            let value = event.extended(self.columns, &bounds);
-            context.forward(Record { key: &(), value: &value, timestamp: event.timestamp() })?;
+impl Sessions {
+    fn close(&self, key: &Bytes, context: &mut Context<'_, Self>) -> Result<(), ProcessError> {
+        let rows = context.with_prefix(&state_key(key, ""))?;
+        let results = self.bounds.rows(&rows.iter().map(|(_, event)| event).collect::<Vec<_>>());
+        for ((entry, _), (value, timestamp)) in rows.iter().zip(results) {
+            context.remove(entry)?;
+            context.forward(Record { key: &(), value: &value, timestamp })?;
         }
         self.last_times.remove(context, key)
     }
@@ -58,11 +66,11 @@ impl Processor for Sessions {
         context: &mut Context<'_, Self>,
     ) -> Result<(), ProcessError> {
         let has_ended = |last_micros: &i64| match value {
-            Ordered::Row(event) => event.micros - last_micros > self.gap_ms * 1000,
+            Ordered::Row(event) => event.micros - last_micros > self.bounds.gap_ms * 1000,
             Ordered::Timer(_) => last_micros / 1000 <= timestamp,
         };
-        if let Some(last_micros) = self.last_times.get(context, key)?.filter(has_ended) {
-            self.close(key, last_micros, context)?;
+        if self.last_times.get(context, key)?.as_ref().is_some_and(has_ended) {
+            self.close(key, context)?;
         }
 
         let Ordered::Row(event) = value else { return Ok(()) };

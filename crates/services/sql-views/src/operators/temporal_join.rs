@@ -4,8 +4,9 @@ use bytes::Bytes;
 use keld_streams::{Context, ProcessError, Processor, Record};
 
 use super::join::merge;
+use super::replay::RowFunction;
 use super::time_order::{Event, Ordered};
-use crate::changes::{Change, json_array};
+use crate::changes::Change;
 
 /// The side of the versions. It sorts first, so a row sees the version with its own time.
 pub(crate) const VERSION: &str = "a";
@@ -25,6 +26,32 @@ pub(crate) struct TemporalJoin {
 /// The ID of the record that an event comes from, without the number of the event.
 fn record_id(event: &Event) -> Option<&str> {
     Some(event.id.rsplit_once(',')?.0)
+}
+
+impl TemporalJoin {
+    fn join(&self, event: &Event, version: Option<&Event>) -> Option<Change> {
+        let row = match version {
+            Some(version) => merge(event.row.as_bytes(), version.row.as_bytes()),
+            None if self.is_outer => event.row.clone().into(),
+            None => return None,
+        };
+        Some(Change { weight: 1, id: event.id.clone().into(), row })
+    }
+}
+
+impl RowFunction for TemporalJoin {
+    type State = Option<Event>;
+
+    fn advance(&self, version: &mut Option<Event>, rows: &[&Event]) -> Vec<Change> {
+        let mut results = Vec::new();
+        for &event in rows {
+            match event.order == VERSION {
+                true => *version = (event.row != "{}").then(|| event.clone()),
+                false => results.extend(self.join(event, version.as_ref())),
+            }
+        }
+        results
+    }
 }
 
 impl Processor for TemporalJoin {
@@ -52,15 +79,7 @@ impl Processor for TemporalJoin {
             return if is_ended { context.remove(key) } else { Ok(()) };
         }
 
-        let joined = match current {
-            Some(version) => Change {
-                weight: 1,
-                id: json_array(&[event.id.as_bytes(), version.id.as_bytes()]),
-                row: merge(event.row.as_bytes(), version.row.as_bytes()),
-            },
-            None if self.is_outer => event.extended(0, &[]),
-            None => return Ok(()),
-        };
+        let Some(joined) = self.join(event, current.as_ref()) else { return Ok(()) };
         context.forward(Record { key: &(), value: &joined, timestamp })
     }
 }

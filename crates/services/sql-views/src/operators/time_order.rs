@@ -1,4 +1,5 @@
-//! Passes the rows of each group on in the order of their event time, with timers.
+//! Passes the rows of each group on in the order of their event time, for a stream that never
+//! corrects a row.
 //!
 //! A row waits in a window of 1 ms until the watermark closes it. A timer is an entry of another
 //! window store with a longer grace period. Those stores close after the one of the rows, so a timer
@@ -28,6 +29,9 @@ pub(crate) struct Event {
     pub(crate) row: String,
     /// The argument of each window function.
     pub(crate) arguments: Vec<Option<Value>>,
+    /// Whether it takes back an equal row.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_retraction: bool,
 }
 
 impl Json for Event {}
@@ -74,6 +78,11 @@ pub(crate) fn checked_time(micros: Option<i64>) -> Result<i64> {
 /// The state key of `rest` in a group. JSON contains no NUL.
 pub(crate) fn state_key(group: &[u8], rest: &str) -> Bytes {
     [group, b"\0".as_slice(), rest.as_bytes()].concat().into()
+}
+
+/// The state key that sorts before the rows of a group from `micros` on.
+pub(crate) fn time_key(group: &[u8], micros: i64) -> Bytes {
+    state_key(group, &format!("{micros:020}"))
 }
 
 /// Orders `events`, which are partitioned by group and can be `grace_ms` behind the watermark. Each

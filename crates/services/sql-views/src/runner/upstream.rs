@@ -1,5 +1,5 @@
-//! Passes the progress of views on to the streams that read them. A stream never revises a row, so
-//! it must neither join nor close a window ahead of them.
+//! Passes the progress of views on to the streams that read them. A stream never repeats a lookup,
+//! and must not close a window before its rows are written.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

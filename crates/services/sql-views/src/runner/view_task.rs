@@ -457,6 +457,7 @@ impl ViewTask {
             .state_directory(&own.state_directory)
             .session_timeout(own.failover_timeout)
             .transaction_timeout(own.failover_timeout)
+            .keep_late(false)
             .commit_interval(COMMIT_INTERVAL)
             .backlog_commit_interval(BACKLOG_COMMIT_INTERVAL);
         if !has_windows {

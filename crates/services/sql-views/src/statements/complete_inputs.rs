@@ -42,7 +42,9 @@ pub(crate) async fn lost_records(
     {
         return Ok(Some(format!("topic {topic} no longer has its oldest records")));
     }
+    // Compaction removes only the rows that a stream has replaced.
     let is_compacted = table.rows == RowSource::Records
+        && table.corrections.is_none_or(|it| !it.has_row_keys)
         && lost_rows::is_compacted_within(context, topic, &read.ranges).await?;
     Ok(is_compacted.then(|| format!("compaction has removed records of topic {topic}")))
 }

@@ -16,8 +16,8 @@ use keld_sql_engine::{ErrorKind, Planned, Result, Session, SqlError, StatementCo
 
 use super::topic_configs::is_topic_config;
 use super::{
-    DEFAULT_GRACE, DEFAULT_IDLE_TIMEOUT, output_schema, publication, scheduled_query, show_create,
-    tolerance, wait_for_inputs, widening,
+    DEFAULT_GRACE, DEFAULT_IDLE_TIMEOUT, DEFAULT_LATENESS, output_schema, publication,
+    scheduled_query, show_create, tolerance, wait_for_inputs, widening,
 };
 use crate::compile::{Compiled, OutputRecord, compile, newest_version, repartition_topic};
 use crate::output_formats::{schema_text, with_schema_id};
@@ -200,6 +200,10 @@ impl Draft {
         self.state_expressions = compiled.state_expressions;
         self.notices = compiled.notices;
         self.has_windows = compiled.has_windows;
+        self.view.corrections = compiled.corrections;
+        if !compiled.has_windows {
+            self.view.lateness_ms = 0;
+        }
     }
 
     /// Registers the schema of the view's values, if they have one that has no ID yet.
@@ -300,6 +304,12 @@ fn view_of(create: &CreateView, planned: &Planned, application: String) -> Resul
             return Err(ErrorKind::Invalid.error("format must be 'json', 'avro' or 'protobuf'"));
         }
     };
+    let drops_late = match options.get("late").map(|it| it.to_lowercase()).as_deref() {
+        None | Some("keep") => false,
+        Some("drop") => true,
+        Some(_) => return Err(ErrorKind::Invalid.error("late must be 'keep' or 'drop'")),
+    };
+    let is_never_late = drops_late || create.is_materialized;
 
     Ok(View {
         is_materialized: create.is_materialized,
@@ -311,6 +321,11 @@ fn view_of(create: &CreateView, planned: &Planned, application: String) -> Resul
         repartition_topics: Vec::new(),
         layout: newest_version(planned).to_owned(),
         grace_ms: duration("grace", DEFAULT_GRACE)?,
+        lateness_ms: duration(
+            "lateness",
+            if is_never_late { "0 seconds" } else { DEFAULT_LATENESS },
+        )?,
+        drops_late,
         idle_timeout_ms: duration("idle_timeout", DEFAULT_IDLE_TIMEOUT)?,
         is_dropped: false,
         copies_values: !create.is_materialized

@@ -243,7 +243,9 @@ impl ViewRow<'_> {
                 "rebuilding"
             }
             runners @ [_, ..] if runners.iter().all(|it| it.is_waiting) => "waiting",
-            _ if self.late.max(self.bad_records) > Some(0) => "incomplete",
+            _ if self.late.filter(|_| !self.view.drops_late).max(self.bad_records) > Some(0) => {
+                "incomplete"
+            }
             _ => self.caveats.last().and_then(|it| it.kind.state()).unwrap_or_else(|| self.pace()),
         }
     }

@@ -54,7 +54,17 @@ pub(super) async fn replace(
         true => session.settings.clone(),
         false => session.settings.with_default_types(&type_settings(view)?),
     });
-    let mut draft = Draft::new(&mut planner, context, create, application).await?;
+    let mut draft = Draft::new(&mut planner, context, create, application.clone()).await?;
+    if view.lateness_ms == 0
+        && draft.view.lateness_ms > 0
+        && !create.options.contains_key("lateness")
+    {
+        // The state and the consumers of a stream without corrections do not expect any.
+        let mut kept = create.clone();
+        kept.options.insert("lateness".to_owned(), "0 seconds".to_owned());
+        draft = Box::pin(Draft::new(&mut planner, context, &kept, application)).await?;
+        draft.view.options.clone_from(&create.options);
+    }
     draft.may_change_columns = create.may_change_columns;
     draft.view.keep_former_inputs(view);
     check_no_cycle(context, name, &draft.view).await?;

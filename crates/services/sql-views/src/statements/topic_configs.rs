@@ -16,6 +16,9 @@ pub(crate) const MESSAGE_BYTES_MAX: u32 = 33 << 20;
 /// The retention of a topic on a cluster with Kafka's defaults.
 const DEFAULT_RETENTION_MS: i64 = 7 * 86_400_000;
 
+/// Keeps a replaced row for the queries that began before its correction.
+const COMPACTION_LAG_MS: i64 = 86_400_000;
+
 /// The source of a config that is set on the topic.
 const TOPIC_SOURCE: i8 = 1;
 
@@ -33,6 +36,13 @@ pub(super) async fn choose(
     let mut configs = options.clone();
     configs.retain(|option, _| is_topic_config(option));
     configs.entry("max.message.bytes".to_owned()).or_insert_with(|| MESSAGE_BYTES_MAX.to_string());
+
+    // Pipes take the records of a compacted topic for the rows of their keys.
+    if view.corrections.is_some_and(|it| it.has_row_keys) && !configs.contains_key(CLEANUP_POLICY) {
+        configs.insert(CLEANUP_POLICY.to_owned(), "compact,delete".to_owned());
+        let lag = configs.entry("min.compaction.lag.ms".to_owned());
+        lag.or_insert_with(|| COMPACTION_LAG_MS.to_string());
+    }
 
     if view.is_materialized {
         let policy =

@@ -135,10 +135,10 @@ async fn problems(context: &StatementContext, view: &View, statuses: &Statuses) 
         ));
     }
 
-    if statuses.late(application).is_some_and(|late| late > 0) {
+    if !view.drops_late && statuses.late(application).is_some_and(|late| late > 0) {
         problems.push(format!(
-            "is incomplete: it has dropped records that arrived after their window closed. Topic {} \
-             has them",
+            "is incomplete: it has left out records that were later than its option lateness allows. \
+             Topic {} has them",
             late_topic(application)
         ));
     }

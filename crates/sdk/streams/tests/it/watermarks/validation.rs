@@ -7,6 +7,23 @@ use std::time::Duration;
 const MINUTES: Windows = Windows::Tumbling { size: MINUTE, grace: Duration::ZERO };
 
 #[test]
+fn a_late_record_updates_its_closed_window_until_the_lateness_has_passed() {
+    let topology = Topology::new();
+    let visits = topology.stream::<String, String>("visits").group_by_key();
+    visits.windowed(MINUTES).update_late(MINUTE).count("minutes").to("counts");
+    topology.use_watermarks(MINUTE);
+    let mut driver = TestDriver::new(topology).expect("a valid topology");
+    for timestamp in [0, 119_999, 1, 120_000, 2] {
+        driver.topic("visits").send("home".to_owned(), String::new(), timestamp);
+    }
+
+    let counts = driver.topic::<Windowed<String>, u64>("counts").read().into_iter();
+    let counts: Vec<(i64, u64)> = counts.map(|(at, count, _)| (at.window.start, count)).collect();
+    assert_eq!(counts, [(0, 1), (0, 2), (60_000, 1)]);
+    assert_eq!(driver.dead_letters(), ["the record arrived after its window closed"]);
+}
+
+#[test]
 fn the_test_driver_waits_for_the_slower_topic_until_it_is_idle() {
     let topology = Topology::new();
     let (fast, slow) = (topology.stream::<(), String>("fast"), topology.stream("slow"));

@@ -80,7 +80,7 @@ async fn check_state(
         return Err(refusal(
             name,
             "a stream with state must keep its windows, joins and aggregates, their column types, \
-             and the options grace, time and keep",
+             the options grace, lateness, time and keep, and whether it sets _key",
         ));
     }
     Ok(())

@@ -59,6 +59,8 @@ pub(crate) struct View {
     pub(crate) rebuild: Option<String>,
     paused_by: Option<String>,
     #[serde(default)]
+    drops_late: bool,
+    #[serde(default)]
     first_defects: Vec<String>,
     /// Whether a server has recently reported on the view, without an error.
     #[serde(skip)]
@@ -327,7 +329,7 @@ fn diagnose(view: &View, statuses: &[&Status], now_ms: i64) -> Option<ViewProble
         return Some(ViewProblem::warning(problem, "`keld sql 'show views'` shows their state"));
     }
 
-    statuses.iter().any(|it| it.late > 0 || it.bad_records > 0).then(|| {
+    statuses.iter().any(|it| it.late > 0 && !view.drops_late || it.bad_records > 0).then(|| {
         ViewProblem::warning(
             "is incomplete: it has left out bad or late records",
             "`keld sql 'show views'` counts them; fix the cause, then rebuild the view",
