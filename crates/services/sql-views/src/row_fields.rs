@@ -72,8 +72,8 @@ pub(crate) async fn check_refresh(
     Ok(())
 }
 
-/// The first of the fields `read` that `event` shows to be gone. The event must either have a null,
-/// which its source then does not leave out, or a field with a new name.
+/// The first of the fields `read` that `event` shows to be gone. Unless it is a pipe's, the event must
+/// either have a null, which its source then does not leave out, or a field with a new name.
 pub(crate) fn missing_from_event<'r>(
     table: &TableSpec,
     known: &RowFields,
@@ -89,7 +89,8 @@ pub(crate) fn missing_from_event<'r>(
     };
     let is_new =
         |name: &String| !known.names.contains(name) && columns.iter().all(|it| it.name != *name);
-    event.iter().any(|(name, is_null)| *is_null || is_new(name)).then_some(missing)
+    (known.is_captured || event.iter().any(|(name, is_null)| *is_null || is_new(name)))
+        .then_some(missing)
 }
 
 /// The error of a view that reads the column `name`.

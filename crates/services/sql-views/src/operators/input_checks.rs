@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use keld_record::Record;
-use keld_sql_engine::change_events::{row_fields, snapshot_fields, snapshot_mark};
+use keld_sql_engine::change_events::{is_replaced, row_fields, snapshot_fields, snapshot_mark};
 use keld_sql_engine::table::RowSource;
 use keld_sql_engine::{
     Result, Settings, SqlError, StatementContext, changed_source_column, source_column_names,
@@ -75,23 +75,32 @@ impl TopicSource {
         Ok(())
     }
 
-    /// Compares the last row of a batch with the fields that the source had. No rebuild can repair a
-    /// missing one, because the sample would still have it.
+    /// Compares the last row of a batch with the fields that the source had. A pipe starts a snapshot
+    /// after a migration, but the first changes can precede it.
     fn check_row_fields(&self, records: &[(i32, Record)]) -> Result<()> {
-        let known = self.client.view.row_fields.get(&self.table.name);
-        let Some(known) = known.filter(|it| !it.is_captured && !self.event_fields.is_empty())
-        else {
+        let table = &self.table;
+        let known = self.client.view.row_fields.get(&table.name);
+        let Some(known) = known.filter(|_| !self.event_fields.is_empty()) else { return Ok(()) };
+
+        self.load_schemas(records)?;
+        let last = records.iter().rev().find_map(|(partition, record)| {
+            let is_new = record.timestamp >= known.time_ms && !is_replaced(record, table.snapshot);
+            let fields =
+                is_new.then(|| row_fields(table, self.client.context.schemas(), record))??;
+            Some((*partition, record, fields))
+        });
+        let Some((partition, record, fields)) = last else { return Ok(()) };
+        let Some(name) = missing_from_event(table, known, &self.event_fields, &fields) else {
             return Ok(());
         };
 
-        self.load_schemas(records)?;
-        let is_new = |it: &&Record| it.timestamp >= known.time_ms && snapshot_mark(it).id == 0;
-        let mut events = records.iter().rev().map(|(_, record)| record).filter(is_new);
-        let last = events.find_map(|it| row_fields(&self.table, self.client.context.schemas(), it));
-        match last.and_then(|it| missing_from_event(&self.table, known, &self.event_fields, &it)) {
-            Some(name) => Err(self.fail_without(name)),
-            None => Ok(()),
+        // A rebuild would meet the same event again, unless a snapshot has replaced it.
+        if !table.follows_snapshots() || !self.is_before_snapshot(partition, record)? {
+            return Err(self.fail_without(name));
         }
+        let cause = format!("column {name} of {} was renamed or dropped", table.name);
+        let is_declared = table.is_declared;
+        Err(self.client.guard.interrupt(Interruption::ColumnChanged { cause, is_declared }))
     }
 
     fn fail_without(&self, column: &str) -> SqlError {

@@ -6,6 +6,7 @@
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, RandomState};
 
+use keld_record::Record;
 use keld_sql_engine::change_events::{is_truncation, may_have_unchanged_binary, snapshot_mark};
 use keld_sql_engine::decode::RecordDecoder;
 use keld_sql_engine::{OffsetRange, Result};
@@ -53,6 +54,11 @@ impl TopicSource {
         }
         *known = None;
         Ok(known.insert(self.records_after(record.partition, record.offset)?).replace(record))
+    }
+
+    /// Whether a later snapshot replaces `record`.
+    pub(super) fn is_before_snapshot(&self, partition: i32, record: &Record) -> Result<bool> {
+        Ok(self.records_after(partition, record.offset.get())?.snapshot > snapshot_mark(record).id)
     }
 
     fn records_after(&self, partition: i32, offset: i64) -> Result<LaterRecords> {
