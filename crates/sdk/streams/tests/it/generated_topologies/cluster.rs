@@ -8,7 +8,7 @@ use super::{Output, run, seeds};
 use crate::crash_recovery::{Instance, start_cluster};
 use crate::kafka_streams_parity::Random;
 use crate::support::{RECORD_TIMEOUT, connect, reader, topics};
-use keld_client::{Admin, Client, OffsetSpec, Producer, ProducerConfig, ProducerRecord};
+use keld_client::{Admin, Client, OffsetSpec, Producer, ProducerConfig, ProducerRecord, SharedLog};
 use keld_env::os::OsRuntime;
 use keld_streams::Topology;
 use keld_testkit::{eventually_within, now_ms};
@@ -76,20 +76,37 @@ async fn ends(
     Ok(ends)
 }
 
-/// Checks that the application has committed all its inputs and repartition topics.
+/// Checks that the application has committed all its inputs and repartition topics, apart from the
+/// watermarks, which keep coming and have no key.
 async fn check_idle(client: Client, inputs: Vec<String>) -> Result<(), String> {
     let admin = Admin::new(client.clone());
     let committed = admin.list_group_offsets(&GroupId::new(APPLICATION), None).await;
     let committed = committed.map_err(|error| error.to_string())?;
 
-    let is_read =
-        move |name: &str| name.ends_with("-repartition") || inputs.iter().any(|it| it == name);
-    for (partition, end) in ends(&client, is_read).await? {
-        let marker = i64::from(partition.topic.as_str().ends_with("-repartition"));
-        let offset = committed.get(&partition).and_then(|it| it.as_ref().ok());
-        let offset = offset.map_or(0, |it| it.offset.get());
-        if offset + marker < end.get() {
-            return Err(format!("{partition} is committed up to {offset} of {end}"));
+    let metadata = client.refresh_all().await.map_err(|error| error.to_string())?;
+    for topic in metadata.topics.values() {
+        let name = topic.name.as_str();
+        if !name.ends_with("-repartition") && !inputs.iter().any(|it| it == name) {
+            continue;
+        }
+        for partition in &topic.partitions {
+            let partition = TopicPartition::new(topic.name.clone(), partition.index);
+            let offset = committed.get(&partition).and_then(|it| it.as_ref().ok());
+            let mut next = offset.map_or(Offset::ZERO, |it| it.offset);
+            let log = SharedLog::sharing(&client, partition.clone(), 1 << 20);
+            loop {
+                let read = log.read(next, Duration::ZERO).await.map_err(|it| it.to_string())?;
+                if let Some(record) = read.records.iter().find(|record| record.key.is_some()) {
+                    return Err(format!(
+                        "offset {} of {partition} is not committed",
+                        record.offset
+                    ));
+                }
+                if read.next >= read.high_watermark {
+                    break;
+                }
+                next = read.next;
+            }
         }
     }
     Ok(())
