@@ -18,13 +18,14 @@ use crate::definitions::{self, Definition, Definitions, Entries, Owner};
 use crate::widening::Findings;
 use crate::{ErrorKind, Result, Settings, SqlError};
 
+mod snapshots;
+
+pub(crate) use snapshots::Snapshots;
+
 const TRANSACTION_POLL: Duration = Duration::from_millis(25);
 
 /// How long a write waits for its broker to learn of a topic that another one knows.
 const NEW_TOPIC_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// The snapshot of each topic that a statement, or a `REPEATABLE READ` block, has named.
-pub(crate) type Snapshots = Arc<Mutex<BTreeMap<String, Arc<OnceCell<Arc<TopicSnapshot>>>>>>;
 
 /// The connections, the snapshot and the progress of one statement. Dropping it closes the
 /// connections.
@@ -35,7 +36,7 @@ pub struct StatementContext {
     started: keld_env::Monotonic,
     schemas: Arc<SchemaCache>,
     definitions: OnceCell<Entries<Definition>>,
-    snapshots: Snapshots,
+    snapshots: Arc<Snapshots>,
     /// Started by the first write, and replaced after a failed one.
     producer: Mutex<Option<Producer>>,
     progress: Arc<Progress>,
@@ -43,7 +44,7 @@ pub struct StatementContext {
 }
 
 /// The offsets of a topic when the statement first named it.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct TopicSnapshot {
     /// The topic ID, which changes if the topic is recreated.
     pub id: TopicId,
@@ -140,13 +141,13 @@ impl Progress {
 impl StatementContext {
     /// Creates a context with its own connections, configured like those of `template`.
     pub fn new(template: &Client, settings: Settings) -> Arc<Self> {
-        Self::with_snapshots(template, settings, Snapshots::default())
+        Self::with_snapshots(template, settings, Arc::default())
     }
 
     pub(crate) fn with_snapshots(
         template: &Client,
         settings: Settings,
-        snapshots: Snapshots,
+        snapshots: Arc<Snapshots>,
     ) -> Arc<Self> {
         let client = Client::lazy(template.env().clone(), template.config().clone())
             .with_schema_registry(template.schema_registry().cloned());
@@ -288,17 +289,6 @@ impl StatementContext {
             }
             described => Ok(described.and_then(ApiResult::ok)),
         }
-    }
-
-    /// The offsets of `topic`. Every call in a statement returns the same ones.
-    pub async fn snapshot(&self, topic: &str) -> Result<Arc<TopicSnapshot>> {
-        let cell = {
-            let mut snapshots = self.snapshots.lock();
-            Arc::clone(snapshots.entry(topic.to_owned()).or_default())
-        };
-        cell.get_or_try_init(|| async { self.offsets_now(topic).await.map(Arc::new) })
-            .await
-            .cloned()
     }
 
     /// The current offsets of `topic`.

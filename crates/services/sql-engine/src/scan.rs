@@ -33,6 +33,7 @@ pub(crate) mod latest;
 mod pushdown;
 mod range_reader;
 mod removals;
+mod snapshot_end;
 
 pub use range_reader::RangeReader;
 

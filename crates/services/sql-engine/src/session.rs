@@ -24,7 +24,7 @@ use crate::context::Snapshots;
 use crate::name::{DATABASE, SCHEMA};
 use crate::provider::TopicTable;
 use crate::rewrite::{References, TableReference};
-use crate::statement::{CreateTable, Name, Query, TransactionCommand};
+use crate::statement::{CreateTable, Name, Query};
 use crate::table::{TableSpec, Tables};
 use crate::types::UTC;
 use crate::{
@@ -32,6 +32,8 @@ use crate::{
     numerals, plain_views, postgres_catalog, result_columns, semantics, size_limit, source_kinds,
     subscription, time_zone, windows,
 };
+
+mod transaction;
 
 /// The memory pool and the temporary files that the sessions of a process share.
 #[derive(Clone, Debug)]
@@ -51,7 +53,9 @@ pub struct Session {
     /// The context for the system catalog, which is built on first use. It assigns the object IDs.
     system_catalog: Option<SessionContext>,
     /// The snapshots that the statements of a `REPEATABLE READ` block share.
-    snapshots: Option<Snapshots>,
+    snapshots: Option<Arc<Snapshots>>,
+    /// The settings at the block's `BEGIN`, and then at each of its savepoints, with its name.
+    saved_settings: Vec<(Option<String>, Settings)>,
 }
 
 /// A query's logical plan.
@@ -104,6 +108,7 @@ impl Engine {
             topics,
             system_catalog: None,
             snapshots: None,
+            saved_settings: Vec::new(),
         })
     }
 
@@ -134,7 +139,8 @@ impl Session {
 
     /// A session of the same user outside any transaction block. The two must not plan at the same time.
     #[must_use]
-    pub fn with_settings(&self, settings: Settings) -> Self {
+    pub fn with_settings(&self, mut settings: Settings) -> Self {
+        settings.is_repeatable = false;
         Self {
             settings,
             engine: self.engine.clone(),
@@ -143,26 +149,8 @@ impl Session {
             topics: self.topics.clone(),
             system_catalog: None,
             snapshots: None,
+            saved_settings: Vec::new(),
         }
-    }
-
-    /// Starts or ends a transaction block.
-    pub fn transaction(&mut self, command: TransactionCommand) {
-        match command {
-            TransactionCommand::Begin { is_repeatable, is_read_only } => {
-                if is_repeatable {
-                    self.snapshots.get_or_insert_default();
-                }
-                self.settings
-                    .is_block_read_only
-                    .get_or_insert(is_read_only.unwrap_or(self.settings.is_read_only));
-            }
-            TransactionCommand::Commit | TransactionCommand::Rollback => {
-                self.snapshots = None;
-                self.settings.is_block_read_only = None;
-            }
-        }
-        self.settings.is_repeatable = self.snapshots.is_some();
     }
 
     /// Plans a query. Tables in `known` keep the types that they have there.

@@ -58,7 +58,9 @@ pub enum Statement {
     Set(String, Option<String>),
     /// `BEGIN`, `COMMIT` or `ROLLBACK`, which drivers send by themselves.
     Transaction(TransactionCommand),
-    /// The command tag of `SAVEPOINT`, `RELEASE`, `ROLLBACK TO` or `UNLISTEN`.
+    /// `SAVEPOINT`, `RELEASE` or `ROLLBACK TO`, with the savepoint's name.
+    Savepoint(SavepointCommand, String),
+    /// The command tag of `UNLISTEN`.
     NoEffect(&'static str),
     /// `DECLARE`, `FETCH` or `CLOSE` of one cursor.
     Cursor(CursorCommand),
@@ -138,6 +140,17 @@ pub enum TransactionCommand {
     /// `COMMIT` or `END`.
     Commit,
     /// `ROLLBACK`.
+    Rollback,
+}
+
+/// A statement on a savepoint.
+#[derive(Clone, Copy, Debug)]
+pub enum SavepointCommand {
+    /// `SAVEPOINT`.
+    Create,
+    /// `RELEASE`.
+    Release,
+    /// `ROLLBACK TO`.
     Rollback,
 }
 
@@ -413,10 +426,12 @@ fn session_command(source: &Source<'_>) -> Result<Statement> {
         ["rollback" | "abort"] | ["rollback" | "abort", "work" | "transaction"] => {
             Statement::Transaction(TransactionCommand::Rollback)
         }
-        ["savepoint", _] => Statement::NoEffect("SAVEPOINT"),
-        ["release", _] | ["release", "savepoint", _] => Statement::NoEffect("RELEASE"),
-        ["rollback", "to", _] | ["rollback", "to", "savepoint", _] => {
-            Statement::NoEffect("ROLLBACK")
+        ["savepoint", name] => Statement::Savepoint(SavepointCommand::Create, name.to_owned()),
+        ["release", name] | ["release", "savepoint", name] => {
+            Statement::Savepoint(SavepointCommand::Release, name.to_owned())
+        }
+        ["rollback", "to", name] | ["rollback", "to", "savepoint", name] => {
+            Statement::Savepoint(SavepointCommand::Rollback, name.to_owned())
         }
         ["unlisten", _] => Statement::NoEffect("UNLISTEN"),
         ["close", "all"] => Statement::CloseAll,

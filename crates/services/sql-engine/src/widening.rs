@@ -49,6 +49,9 @@ impl Session {
         planned: &mut Planned,
         values: Option<&ParamValues>,
     ) -> Result<Rows> {
+        if !query.is_catalog {
+            Box::pin(context.settle_snapshots(&planned.tables)).await?;
+        }
         if query.is_catalog || !planned.tables.values().any(|it| it.may_widen()) {
             return planned.run(context).await;
         }

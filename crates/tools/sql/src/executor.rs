@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use datafusion::common::ParamValues;
-use keld_sql_engine::statement::{Name, Query, Statement, TransactionCommand};
+use keld_sql_engine::statement::{Name, Query, SavepointCommand, Statement, TransactionCommand};
 use keld_sql_engine::table::Tables;
 use keld_sql_engine::{ErrorKind, Planned, Result, Rows, Session, SqlError, StatementContext};
 
@@ -109,7 +109,8 @@ impl Executor {
         self.has_block_changed = has_changed && self.session.settings.is_in_block();
         let is_rollback = matches!(
             statement,
-            Statement::Transaction(TransactionCommand::Rollback) | Statement::NoEffect("ROLLBACK")
+            Statement::Transaction(TransactionCommand::Rollback)
+                | Statement::Savepoint(SavepointCommand::Rollback, _)
         );
         if is_rollback && has_changed {
             return Err(ErrorKind::Unsupported.error(
@@ -172,6 +173,14 @@ impl Executor {
                     TransactionCommand::Begin { .. } => "begin",
                     TransactionCommand::Commit => "commit",
                     TransactionCommand::Rollback => "rollback",
+                })
+            }
+            Statement::Savepoint(command, name) => {
+                session.savepoint(*command, name)?;
+                done(match command {
+                    SavepointCommand::Create => "savepoint",
+                    SavepointCommand::Release => "release",
+                    SavepointCommand::Rollback => "rollback",
                 })
             }
             Statement::Cursor(_) => {

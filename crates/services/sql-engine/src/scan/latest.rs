@@ -12,11 +12,12 @@ use keld_schemas::TypesHeader;
 use super::key_index::Key;
 use super::range_reader::size;
 use super::removals::Removals;
-use super::{Scan, TrackedReader};
+use super::snapshot_end::{self, SourceBoundary};
+use super::{RangeReader, Scan, TrackedReader};
 use crate::change_events::is_replaced;
 use crate::decode::RecordDecoder;
 use crate::table::{NO_KEY, TableSpec};
-use crate::{OffsetRange, Result, StatementContext, lost_rows};
+use crate::{ErrorKind, OffsetRange, Result, StatementContext, lost_rows};
 
 /// The memory of a map entry and its allocations, besides the record's data.
 const ENTRY_BYTES: usize = 256;
@@ -40,11 +41,16 @@ pub(super) async fn newest_records(
     let mut partitions: Vec<HashMap<String, Record>> = vec![HashMap::new(); ranges.len()];
     let mut pass = ranges.to_vec();
     let mut removals = Removals::new(ranges.len());
+    let mut boundary = Box::pin(SourceBoundary::find(scan, &mut pass)).await?;
     for number in 0..PASSES_MAX {
-        let slow_at = clock.monotonic() + SLOW_PASS;
-        for (index, (range, newest)) in pass.iter().zip(&mut partitions).enumerate() {
+        let start = if number == 0 { scan.context.snapshot_time() } else { clock.monotonic() };
+        let mut has_gaps = false;
+        for (index, (range, newest)) in pass.iter_mut().zip(&mut partitions).enumerate() {
             let mut reader = TrackedReader::new(scan, range);
-            while let Some(records) = reader.next().await? {
+            while let Some(mut records) = reader.next().await? {
+                if let Some(boundary) = &boundary {
+                    boundary.truncate(index, range, &mut records);
+                }
                 let (mut added, mut freed) = (0, 0);
                 for record in records {
                     if removals.add(&scan.table, scan.context.schemas(), index, &record) {
@@ -76,22 +82,22 @@ pub(super) async fn newest_records(
                 }
                 memory.try_resize(memory.size() + added - freed)?;
             }
+            has_gaps |= reader.reader.has_gaps();
         }
-        // The snapshot of a transaction block can have any age.
-        let may_be_old = number == 0 && scan.context.settings().is_repeatable;
-        if clock.monotonic() < slow_at && !may_be_old {
+        if clock.monotonic() < start + SLOW_PASS
+            || !has_gaps
+            || number == 0 && !snapshot_end::may_be_compacted(scan).await?
+        {
             break;
         }
+        boundary = None;
         let now = scan.context.offsets_now(&scan.table.topic).await?;
         for (range, now) in pass.iter_mut().zip(now.ranges) {
             (range.start, range.end) = (range.end, range.end.max(now.end));
         }
-        if may_be_old && pass.iter().any(|range| range.offsets() > 0) {
-            scan.context.progress().notice(format!(
-                "the rows of {} are newer than the transaction's snapshot, because compaction may \
-                 have removed the older ones",
-                scan.table.name
-            ));
+        if scan.context.settings().is_repeatable {
+            check_newer_keys(scan, decoder, &pass, &partitions).await?;
+            break;
         }
     }
     let is_trimmed = ranges.iter().any(|range| range.start > 0);
@@ -131,6 +137,36 @@ pub(crate) async fn check_rows(
 
     if is_trimmed && !context.settings().accepts_lost_records {
         lost_rows::check_table(context, table).await?;
+    }
+    Ok(())
+}
+
+/// Fails if a key of the `newer` ranges is not among the `known` ones of its partition. Nothing
+/// shows whether it is new, or whether compaction has removed its earlier record.
+async fn check_newer_keys(
+    scan: &Scan,
+    decoder: &RecordDecoder,
+    newer: &[OffsetRange],
+    known: &[HashMap<String, Record>],
+) -> Result<()> {
+    for (range, known) in newer.iter().zip(known) {
+        let mut reader = RangeReader::new(scan.context.client(), range.clone());
+        while let Some(records) = reader.next().await? {
+            let is_missing = |key: &str| {
+                !matches!(&scan.key, Some(Key::Record(wanted)) if *wanted != *key)
+                    && !known.contains_key(key)
+            };
+            if records.iter().filter_map(|it| decoder.key(it)).any(|it| is_missing(&it)) {
+                let (name, topic) = (&scan.table.name, &scan.table.topic);
+                let error = ErrorKind::Cluster.error(format!(
+                    "compaction may have removed rows that {name} had when the transaction began"
+                ));
+                return Err(error.with_hint(format!(
+                    "run the transaction again, or give topic {topic} a min.compaction.lag.ms that \
+                     exceeds its duration"
+                )));
+            }
+        }
     }
     Ok(())
 }

@@ -29,6 +29,8 @@ pub struct RangeReader {
     current: Option<RecordIterator>,
     /// The size of the fetched batches.
     pub(crate) bytes: u64,
+    /// The offset up to which the fetched batches and their markers leave none out.
+    dense_end: i64,
 }
 
 impl RangeReader {
@@ -43,12 +45,18 @@ impl RangeReader {
             batches: VecDeque::new(),
             current: None,
             bytes: 0,
+            dense_end: 0,
         }
     }
 
     /// The number of offsets that remain.
     pub(crate) fn remaining(&self) -> u64 {
         self.range.offsets()
+    }
+
+    /// Whether the partition may have lost a record below the range's end. Call after the last read.
+    pub(crate) fn has_gaps(&self) -> bool {
+        self.dense_end < self.range.end
     }
 
     /// Returns the next records, or `None` at the end of the range.
@@ -96,6 +104,13 @@ impl RangeReader {
         let fetched = task.join_unwind().await;
         let fetched = fetched.map_err(|error| ErrorKind::Canceled.error(error.to_string()))??;
         self.bytes += fetched.batches.iter().map(|batch| batch.bytes().len() as u64).sum::<u64>();
+        for header in fetched.batches.iter().map(RecordBatch::header) {
+            if header.base_offset.get() <= self.dense_end
+                && header.record_count > header.last_offset_delta
+            {
+                self.dense_end = header.next_offset().get() + i64::from(header.is_transactional());
+            }
+        }
         (self.batches, self.next_fetch) = (fetched.batches.into(), fetched.next.get());
         if !is_first && self.next_fetch < self.range.end {
             self.prefetch = Some(self.start_fetch());

@@ -5,7 +5,9 @@ use std::io;
 use std::sync::{Arc, OnceLock};
 
 use keld_sql_engine::ErrorKind;
-use keld_sql_engine::statement::{self, CursorCommand, Statement, TransactionCommand};
+use keld_sql_engine::statement::{
+    self, CursorCommand, SavepointCommand, Statement, TransactionCommand,
+};
 use pgwire::api::results::FieldInfo;
 use pgwire::messages::data::{NoData, ParameterDescription, RowDescription};
 use pgwire::messages::extendedquery::{
@@ -345,7 +347,7 @@ impl Connection {
                 return Ok(self.socket.send(complete).await?);
             }
             Statement::Transaction(command) => self.control_block(*command).await?,
-            Statement::NoEffect("ROLLBACK") => {
+            Statement::Savepoint(SavepointCommand::Rollback, _) => {
                 self.block.as_mut().map_or(Ok(()), Block::return_to_savepoint)?
             }
             Statement::Deallocate(Some(name)) => drop(self.prepared.remove(name)),
