@@ -4,6 +4,7 @@
 //! internal topic take a name, which identifies their state across topology changes.
 
 mod batches;
+mod boundaries;
 mod describe;
 mod foreign_key_join;
 mod global_tables;

@@ -32,6 +32,7 @@
 //! ```
 
 mod application;
+mod boundary;
 mod dsl;
 mod error_handler;
 mod key_flow;
@@ -72,5 +73,7 @@ pub use keld_client::{
 pub use keld_config::Secret;
 pub use {serde, serde_json};
 
+#[doc(hidden)]
+pub use boundary::{Boundaries, Frontier, OutputProgress, UnitLimit};
 #[doc(hidden)]
 pub use keld_client::Edition;

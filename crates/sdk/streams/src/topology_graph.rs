@@ -3,6 +3,7 @@
 //! Operators that forward records to each other or read the same topic form a subtopology, which
 //! has one task per input partition. A repartition topic separates two subtopologies.
 
+use crate::boundary::BoundaryPlan;
 use crate::error_handler::ErrorHandler;
 use crate::record_forwarding::OperatorResult;
 use crate::serdes::{BadData, Data, encode, schema_headers};
@@ -304,6 +305,8 @@ pub(crate) struct Plan {
     /// The names of the stores that other members of the group may lack.
     pub(crate) added_stores: BTreeSet<String>,
     pub(crate) error_handler: ErrorHandler,
+    /// Present if the output changes only between the transactions of the inputs' writers.
+    pub(crate) boundaries: Option<BoundaryPlan>,
     /// Validation errors, reported in `TopologyError`.
     pub(crate) problems: Vec<String>,
 }

@@ -160,6 +160,9 @@ pub struct View {
     /// Why the view has lost an owner. It does not run until a user takes it over.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lost_owner: Option<String>,
+    /// Whether a server runs the view so that it commits only between its source's transactions.
+    #[serde(skip)]
+    pub has_boundaries: bool,
     /// The fields that the rows in each input of change events had when the query was written.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub row_fields: BTreeMap<String, RowFields>,

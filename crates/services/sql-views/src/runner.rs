@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use keld_client::{Client, Offset, SharedLog};
-use keld_sql_engine::definitions::{self, Definition, Entries};
+use keld_sql_engine::definitions::{self, Definition, Definitions, Entries};
 use keld_sql_engine::{Engine, ErrorKind, Result, Settings, StatementContext};
 use keld_streams::Host;
 use keld_transport::timer;
@@ -18,13 +18,16 @@ use crate::source_pipes::SourceWatcher;
 use crate::statements::APPLICATION_PREFIX;
 use corrections::Corrections;
 use repairs::Repairs;
+use source_units::SourceUnits;
 use suspension::InputWatcher;
 use view_task::{Job, StopReason, ViewTask, application_error};
 
 mod corrections;
+mod frontier;
 mod integer_widths;
 mod repairs;
 mod resumption;
+mod source_units;
 mod start_checks;
 mod suspension;
 mod upstream;
@@ -70,6 +73,9 @@ pub struct Runner {
     owner_acls: OwnerAcls,
     inputs: InputWatcher,
     sources: SourceWatcher,
+    source_units: SourceUnits,
+    /// The definitions that the running views have come from.
+    definitions: watch::Sender<Arc<Definitions>>,
     repairs: Repairs,
     corrections: Corrections,
 }
@@ -86,6 +92,8 @@ impl Runner {
             owner_acls: OwnerAcls::default(),
             inputs: InputWatcher::default(),
             sources: SourceWatcher::default(),
+            source_units: SourceUnits::default(),
+            definitions: watch::Sender::default(),
             repairs: Repairs::default(),
             corrections: Corrections::default(),
             engine,
@@ -171,6 +179,7 @@ impl Runner {
 
     async fn apply(self: &Arc<Self>, definitions: Entries<Definition>, running: &mut Running) {
         let Entries { valid, invalid, owners } = definitions;
+        self.definitions.send_replace(Arc::new(valid.clone()));
         // By application ID. A paused one has no job, but keeps its state.
         let mut wanted: BTreeMap<String, Option<Job>> = BTreeMap::new();
         for (name, definition) in &valid {

@@ -38,7 +38,7 @@ pub use drop::{DropOptions, drop};
 pub(crate) use ownership::note_lost_owner;
 pub use ownership::take_ownership;
 pub use progress::show_views;
-pub(crate) use progress::{add_with_inputs, consumed_inputs, unprocessed};
+pub(crate) use progress::{add_with_inputs, consumed_inputs, output_progress, unprocessed};
 pub(crate) use publication::producer_config;
 pub(crate) use rebuild::may_miss_envelope;
 pub use rebuild::rebuild;

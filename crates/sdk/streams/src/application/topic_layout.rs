@@ -171,7 +171,8 @@ impl Layout {
             plan.limit_stream_time();
         }
 
-        let is_sensitive_to_growth = plan.idle_timeout_ms.is_some() || has_keyed_input;
+        let is_sensitive_to_growth =
+            plan.idle_timeout_ms.is_some() || plan.boundaries.is_some() || has_keyed_input;
         let added_partitions = AddedPartitions::read(&client, application, existing.counts).await?;
         let mut layout = Self {
             plan: Arc::new(plan),

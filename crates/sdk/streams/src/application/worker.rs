@@ -8,6 +8,7 @@
 //! ```
 
 mod awaited_writers;
+mod boundaries;
 mod changelog_trim;
 mod commit;
 mod committed_metadata;
@@ -32,6 +33,7 @@ use crate::task::Task;
 use crate::task_state::{Counts, StateError, StoreId};
 use crate::topology_graph::{EXTRACTION_FAILED, Topic};
 use awaited_writers::AwaitedWriters;
+use boundaries::Stepper;
 use commit::Transaction;
 use input_order::PendingEnds;
 use input_partitions::{Input, Inputs};
@@ -227,6 +229,8 @@ pub(super) struct Worker {
     /// The running waits for the writers of a repartition topic.
     upstream_waits: BTreeMap<TopicName, PendingEnds>,
     writers: AwaitedWriters,
+    /// `None` unless the topology commits at boundaries.
+    stepper: Option<Stepper>,
     /// The partitions for which this worker has committed a receipt, with the topic ID in it.
     receipts: BTreeMap<TopicPartition, TopicId>,
     key_samples: BTreeMap<TopicName, KeySample>,
@@ -363,6 +367,7 @@ impl Worker {
             pending_ends: None,
             upstream_waits: BTreeMap::new(),
             writers: AwaitedWriters::default(),
+            stepper: Stepper::new(process),
             receipts: BTreeMap::new(),
             key_samples: BTreeMap::new(),
         })
@@ -438,8 +443,8 @@ impl Worker {
         let has_records = !records.is_empty();
         self.apply_rewinds()?;
         // Queue records for existing tasks before applying the assignment, because a commit uses
-        // the consumer's position.
-        let records = self.enqueue_records(records);
+        // the consumer's position. A worker with boundaries drops its tasks without a commit.
+        let records = if self.stepper.is_some() { records } else { self.enqueue_records(records) };
         self.apply_assignment(&records).await?;
         self.enqueue_records(records);
         self.compare_partitioners().await?;
@@ -449,12 +454,16 @@ impl Worker {
         }
         self.take_restored()?;
         self.answer();
-        self.process_records().await?;
-        if self.look_up_input_ends().await {
+        if self.stepper.is_some() {
+            Box::pin(self.run_steps()).await?;
+        } else {
             self.process_records().await?;
-        }
-        if self.await_upstream() {
-            self.process_records().await?;
+            if self.look_up_input_ends().await {
+                self.process_records().await?;
+            }
+            if self.await_upstream() {
+                self.process_records().await?;
+            }
         }
         if self.is_commit_due(has_records) {
             let began = clock.monotonic();
@@ -582,7 +591,8 @@ impl Worker {
             watermark.load_downstream(&self.client, &self.process, at).await?;
         }
         let mut unread = partitions;
-        unread.retain(|partition| !metadata.contains_key(partition));
+        // A step needs all tasks, so with boundaries an added partition cannot wait for the others.
+        unread.retain(|partition| self.stepper.is_none() && !metadata.contains_key(partition));
 
         let (mut done, restored) = oneshot::channel();
         let (client, process) = (self.client.clone(), Arc::clone(&self.process));

@@ -1,5 +1,6 @@
 //! Turns the result of a view into the records of its topic.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -21,6 +22,9 @@ pub(crate) type OutputRecord = BatchOutput<Option<Bytes>, Option<Bytes>>;
 
 pub(crate) struct Sink {
     is_materialized: bool,
+    /// Whether a row's first change is written too if it takes the row back. `keld-streams` then
+    /// knows that the topic has the key, and publishes only the last one.
+    keeps_first_removal: bool,
     /// The columns that are fields of the record value.
     fields: Vec<usize>,
     codec: RowCodec,
@@ -53,7 +57,16 @@ impl Sink {
             &Arc::new(schema.project(&fields)?),
             fields.iter().map(|it| names[*it].clone()),
         )?;
-        Ok(Self { is_materialized, fields, codec, output: view.output, key, time })
+        let keeps_first_removal = view.has_boundaries;
+        Ok(Self {
+            is_materialized,
+            keeps_first_removal,
+            fields,
+            codec,
+            output: view.output,
+            key,
+            time,
+        })
     }
 
     pub(crate) fn columns(&self) -> Vec<Column> {
@@ -75,7 +88,11 @@ impl Sink {
         if self.is_materialized {
             // Only the last change of a row matters, which also turns an update into one record.
             let last: HashMap<&Option<Bytes>, usize> = keys.iter().zip(0..).collect();
-            written.retain(|row| last.get(&&keys[*row]) == Some(row));
+            let mut seen = HashSet::new();
+            written.retain(|row| {
+                let is_first = self.keeps_first_removal && seen.insert(&keys[*row]);
+                is_first && origins[*row].weight < 0 || last.get(&&keys[*row]) == Some(row)
+            });
         }
 
         let added: Vec<usize> =

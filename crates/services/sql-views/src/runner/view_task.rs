@@ -17,7 +17,7 @@ use tokio::sync::{Mutex, watch};
 use super::start_checks::PlanDefects;
 use super::suspension::{Activity, IdleCheck, InputEnds, SUSPENSION_MAX, skip_watermarks};
 use super::upstream::Upstream;
-use super::{Runner, corrections, integer_widths, repairs, resumption, start_checks};
+use super::{Runner, corrections, frontier, integer_widths, repairs, resumption, start_checks};
 use crate::caveat::Caveat;
 use crate::compile::{Compiled, compile, version};
 use crate::operators::input_guard::InputGuard;
@@ -79,6 +79,7 @@ struct Started {
     guard: Arc<InputGuard>,
     /// How long windows and joins hold a row, if the view has any.
     hold_ms: Option<i64>,
+    has_boundaries: bool,
     caveats: Vec<Caveat>,
 }
 
@@ -238,6 +239,8 @@ impl ViewTask {
             cause = integer_widths::await_change(&self.runner, &self.view) => {
                 Ok(RunEnd::NeedsRepair(Repair::LostState(cause)))
             }
+            () = Box::pin(frontier::await_boundaries(&self.runner, &self.view)),
+                if !started.has_boundaries => Ok(RunEnd::Restart),
             error = self.monitor(context, &started, counted) => Err(error),
             ends = self.await_idle(application, lookups, *hold_ms, activity) => {
                 let status = self.status(&started, counted);
@@ -352,10 +355,12 @@ impl ViewTask {
             Box::pin(start_checks::plan_defects(&mut session, context, view, &query, &planned))
                 .await?;
 
+        let has_boundaries = Box::pin(frontier::has_boundaries(&self.runner, &self.view)).await?;
+        let view = View { has_boundaries, ..self.view.clone() };
         let client_id = self.client_id();
         let (starting, lookups, guard, hold_ms) = {
             let Compiled { topology, layout, has_windows, hold_ms, lookups, guard, .. } =
-                compile(&planned, &self.view, &self.topic, context)?;
+                compile(&planned, &view, &self.topic, context)?;
             if layout != self.view.layout {
                 return Err(ErrorKind::Unsupported.error(format!(
                     "this version of keld-sql would lay out the view's state differently: run the version \
@@ -374,15 +379,19 @@ impl ViewTask {
                 }
                 upstream.hold_lookups(&guard, own.failover_timeout / 2);
             }
-            let starting =
-                Application::start_async(topology, self.settings(has_windows, client_id)?);
+            let mut settings = self.settings(has_windows, client_id)?;
+            if has_boundaries {
+                frontier::install(&self.runner, &self.view, &topology);
+                settings.threads = 1;
+            }
+            let starting = Application::start_async(topology, settings);
             (starting, lookups, guard, has_windows.then_some(hold_ms))
         };
         let application = starting.await.map_err(application_error)?;
         if has_old_rules && self.view.is_materialized && self.topic == self.name {
             corrections::start(&self.runner, &self.name, &self.view.application);
         }
-        Ok(Started { application, lookups, guard, hold_ms, caveats })
+        Ok(Started { application, lookups, guard, hold_ms, has_boundaries, caveats })
     }
 
     /// The client ID with which the view's requests count against a user's quotas. Only the last

@@ -6,11 +6,12 @@ use std::sync::Arc;
 use datafusion::arrow::array::{
     ArrayRef, Int64Array, RecordBatch, StringArray, TimestampMillisecondArray,
 };
-use keld_client::{ClientError, GroupId, TopicPartition};
+use keld_client::{ClientError, ErrorCode, GroupId, PartitionIndex, TopicName, TopicPartition};
 use keld_sql_engine::definitions::{Definitions, View};
 use keld_sql_engine::table::RowSource;
 use keld_sql_engine::types::UTC;
 use keld_sql_engine::{ErrorKind, OffsetRange, Result, Rows, StatementContext};
+use keld_streams::OutputProgress;
 
 use super::refreshed_ms;
 use crate::caveat::Caveat;
@@ -60,6 +61,28 @@ pub(crate) async fn unprocessed(
         rest.extend((start < range.end).then(|| OffsetRange { start, ..range.clone() }));
     }
     Ok(rest)
+}
+
+/// The state of the view's topic, if the view commits at transaction boundaries.
+pub(crate) async fn output_progress(
+    context: &StatementContext,
+    view: &View,
+) -> Result<Option<OutputProgress>> {
+    let Some(topic) = consumed_inputs(view).pop_first().filter(|_| view.is_materialized) else {
+        return Ok(None);
+    };
+    let partition = [TopicPartition::new(TopicName::new(topic), PartitionIndex::new(0))];
+    let group = GroupId::new(view.application.as_str());
+    let mut committed = match context.admin().list_group_offsets(&group, Some(&partition)).await {
+        Err(error) if error.code() == Some(ErrorCode::GROUP_ID_NOT_FOUND) => return Ok(None),
+        listed => listed?,
+    };
+
+    let offset = committed.remove(&partition[0]).transpose().map_err(|error| ClientError::Api {
+        what: format!("reading the offsets of group {group}"),
+        error,
+    })?;
+    Ok(offset.and_then(|it| OutputProgress::parse(&it.metadata)))
 }
 
 /// The offsets of a consumed topic. A repartition topic has none until a runner creates it.

@@ -9,7 +9,7 @@ use keld_sql_engine::table::Tables;
 use keld_sql_engine::{ErrorKind, OffsetRange, RangeReader, Result, StatementContext};
 use keld_transport::timer;
 
-use super::progress::{add_with_inputs, consumed_topics, ranges, unprocessed};
+use super::progress::{add_with_inputs, consumed_topics, output_progress, ranges, unprocessed};
 use super::{find, pause, unknown};
 use crate::lineage::changed_topics;
 use crate::status::Statuses;
@@ -179,6 +179,18 @@ impl<'w> Wait<'w> {
             if self.until_processed(ranges).await? == WaitEnd::Redefined {
                 return Ok(WaitEnd::Redefined);
             }
+        }
+        // The offsets of a long step are committed before its rows.
+        let mut poll = 0_u32;
+        while output_progress(context, view).await?.is_some_and(|it| it.is_held) {
+            poll += 1;
+            if poll.is_multiple_of(POLLS_PER_CHECK) {
+                if self.is_redefined().await? {
+                    return Ok(WaitEnd::Redefined);
+                }
+                self.check_runners().await?;
+            }
+            pause(context).await;
         }
         match context.await_transactions(name).await {
             // A user who may not read the view cannot see the difference.

@@ -1,5 +1,6 @@
 //! A worker's commit path: transactions, changelog writes, rollback and disk snapshots.
 
+use super::boundaries::Stepper;
 use super::retention_markers::RetentionMarkers;
 use super::{PURGE_INTERVAL, Phase, SAVE_INTERVAL, Worker, WorkerError, upstream_wait};
 use crate::application::instance_state::ThreadMetrics;
@@ -143,6 +144,9 @@ impl Worker {
     /// postpones its commit, because its own tasks may be waiting for it.
     pub(super) fn is_commit_due(&self, has_records: bool) -> bool {
         let now = self.process.env.clock.monotonic();
+        if let Some(stepper) = &self.stepper {
+            return stepper.is_interrupt_due(now).unwrap_or(now >= self.commit_at);
+        }
         let has_backlog = || {
             let partitions = self.consumer.assignment().into_iter();
             partitions.filter_map(|it| self.consumer.lag(&it)).sum::<i64>() >= BACKLOG_RECORDS
@@ -162,18 +166,23 @@ impl Worker {
     pub(super) async fn commit(&mut self) -> Result<(), WorkerError> {
         let settings = &self.process.settings;
         self.commit_at = self.process.env.clock.monotonic() + settings.commit_interval;
+        if !self.is_ready_to_commit().await? {
+            return Ok(());
+        }
         for task in self.tasks.values_mut().filter_map(super::ActiveTask::task) {
             task.flush_batches()?;
         }
         self.close_windows()?;
         self.emit().await?;
         self.send_watermarks().await?;
+        let carrier = self.prepare_step_commit().await?;
         let positions = self.consumer.next_offsets();
         // The offset metadata tells other instances where to send queries for a task.
         let endpoint = self.process.endpoint.get().cloned();
         let position = |it: &TopicPartition| positions.get(it).map(|it| it.offset);
-        let tells_all =
-            endpoint.is_some() || upstream_wait::needs_all_offsets(&self.process.layout);
+        let tells_all = endpoint.is_some()
+            || self.stepper.is_some()
+            || upstream_wait::needs_all_offsets(&self.process.layout);
         let mut offsets = BTreeMap::new();
         for work in self.tasks.values() {
             if let Phase::Running(..) = work.phase {
@@ -184,14 +193,21 @@ impl Worker {
             Phase::Running(task, _) => task.is_changed(),
             Phase::Restoring(_) => false,
         });
+        let is_changed =
+            is_changed || self.stepper.as_ref().is_some_and(Stepper::has_uncommitted_progress);
         if offsets.is_empty() && !self.transaction.is_open && !is_changed {
             return Ok(());
         }
+        offsets.extend(carrier.clone());
         let plan = &self.process.layout.plan;
-        if plan.idle_timeout_ms.is_some() || !plan.punctuations.is_empty() {
-            // These tasks write without new input. Only an offset commit fences an evicted member,
-            // and makes a task's next owner wait for the transaction.
-            for work in self.tasks.values().filter(|it| matches!(it.phase, Phase::Running(..))) {
+        // Such tasks write without new input. Only an offset commit fences an evicted member, and
+        // makes a task's next owner wait for the transaction.
+        let has_timers = plan.idle_timeout_ms.is_some() || !plan.punctuations.is_empty();
+        for work in self.tasks.values() {
+            // A task that gets its records in memory needs an offset for its counts too.
+            if let Phase::Running(task, counted) = &work.phase
+                && (has_timers || task.counts().dead != counted.dead)
+            {
                 let first = work.inputs.next_offsets(position).next();
                 offsets.extend(first.map(|(partition, next)| (partition.clone(), next)));
             }
@@ -210,7 +226,12 @@ impl Worker {
         for delivery in std::mem::take(&mut self.transaction.unacknowledged) {
             delivery.await?;
         }
-        let committed = self.with_metadata(&offsets);
+        let mut committed = self.with_metadata(&offsets);
+        if let Some(progress) = self.stepper.as_ref().and_then(Stepper::progress)
+            && let Some(offset) = carrier.and_then(|(partition, _)| committed.get_mut(&partition))
+        {
+            offset.metadata += &progress.encode();
+        }
         let place = self.place()?;
         let (checked, sent) = tokio::join!(
             check_partition_counts(&self.client, &self.process.layout),
@@ -222,6 +243,9 @@ impl Worker {
         self.aborts = 0;
         self.receipts.extend(receipts);
         self.note_committed(&committed);
+        if let Some(stepper) = &mut self.stepper {
+            stepper.commit(self.process.env.clock.monotonic());
+        }
         for (at, delivery) in logged {
             let (task, store) = at;
             let log = self.tasks.get_mut(&task).and_then(|work| work.logs.get_mut(&store));
@@ -334,12 +358,19 @@ impl Worker {
         }
     }
 
-    /// Aborts the transaction and rewinds stores and input positions to the last commit.
-    pub(super) async fn roll_back(&mut self) -> Result<(), WorkerError> {
+    /// Aborts the transaction, and discards the output that is held back for it.
+    pub(super) async fn abort(&mut self) -> Result<(), WorkerError> {
         self.transaction.unacknowledged.clear();
+        self.stepper = Stepper::new(&self.process);
         if self.transaction.is_open {
             self.end(false).await.map_err(WorkerError::into_restart)?;
         }
+        Ok(())
+    }
+
+    /// Aborts the transaction and rewinds stores and input positions to the last commit.
+    pub(super) async fn roll_back(&mut self) -> Result<(), WorkerError> {
+        self.abort().await?;
         let assigned: BTreeSet<TopicPartition> = self.consumer.assignment().into_iter().collect();
         self.tasks.retain(|_, work| work.is_within(&assigned));
         for work in self.tasks.values_mut() {

@@ -140,6 +140,7 @@ impl Worker {
             && plan.patterns.is_empty()
             && plan.globals.is_empty()
             && !self.writers.is_busy()
+            && self.stepper.as_ref().is_none_or(|it| self.tasks.is_empty() || it.is_at_boundary())
             && self.tasks.values().all(is_done)
             && self.watermark_rest().is_some_and(|rest| rest > IDLE_AFTER)
     }

@@ -119,6 +119,28 @@ impl Input {
             || self.is_joined_table && self.is_full() && self.watermark < time
     }
 
+    pub(super) fn first(&self) -> Option<&ConsumerRecord> {
+        self.queue.front()
+    }
+
+    /// Takes the first queued record, with the indexes of the source nodes that read it.
+    #[inline]
+    pub(super) fn pop(&mut self) -> Option<(&[usize], Source)> {
+        let record = self.queue.pop_front()?;
+        self.next = record.offset + 1;
+        self.earliest_rows.pop_front_if(|(_, offset)| *offset == record.offset);
+        let source = Source {
+            topic: record.partition.topic,
+            partition: record.partition.partition.get(),
+            offset: record.offset.get(),
+            timestamp: record.timestamp,
+            key: record.key,
+            value: record.value,
+            headers: record.headers,
+        };
+        Some((&self.readers, source))
+    }
+
     /// Forgets the records from `offset` on, which the partition no longer has.
     pub(super) fn rewind(&mut self, offset: Offset) {
         self.queue.retain(|record| record.offset < offset);
@@ -294,20 +316,7 @@ impl Inputs {
     #[inline]
     pub(super) fn next(&mut self) -> Option<(&[usize], Source)> {
         let index = self.next_index()?;
-        let input = &mut self.all[index];
-        let record = input.queue.pop_front()?;
-        input.next = record.offset + 1;
-        input.earliest_rows.pop_front_if(|(_, offset)| *offset == record.offset);
-        let source = Source {
-            topic: record.partition.topic,
-            partition: record.partition.partition.get(),
-            offset: record.offset.get(),
-            timestamp: record.timestamp,
-            key: record.key,
-            value: record.value,
-            headers: record.headers,
-        };
-        Some((&input.readers, source))
+        self.all[index].pop()
     }
 
     /// Returns two lists of input partitions: those to pause because too many of their records are

@@ -86,7 +86,10 @@ pub(super) fn take(
     let config = ConsumerConfig {
         group: Some(group.clone()),
         instance_id: instance_id.clone(),
-        assignors: vec![Assignor::Colocated],
+        assignors: vec![match layout.plan.boundaries {
+            Some(_) => Assignor::Failover,
+            None => Assignor::Colocated,
+        }],
         kin: Some(layout.fingerprint()),
         auto_commit: false,
         offset_reset: OffsetReset::Earliest,
@@ -287,7 +290,7 @@ impl Worker {
         let partitions = |of: fn(&RebalanceEvent) -> Option<&Vec<TopicPartition>>| {
             events.iter().filter_map(of).flatten().collect::<BTreeSet<_>>()
         };
-        let revoked = partitions(|event| match event {
+        let mut revoked = partitions(|event| match event {
             RebalanceEvent::Revoked(partitions) => Some(partitions),
             _ => None,
         });
@@ -295,6 +298,10 @@ impl Worker {
             RebalanceEvent::Assigned(partitions) => Some(partitions),
             _ => None,
         });
+        if self.stepper.is_some() && !revoked.is_empty() {
+            self.abandon_tasks().await?;
+            revoked.clear();
+        }
         if !revoked.is_disjoint(&added) {
             // Another member may have owned it in between, so the uncommitted work on it is
             // invalid.
@@ -303,7 +310,7 @@ impl Worker {
             ));
         }
         let assigned: BTreeSet<TopicPartition> = self.consumer.assignment().into_iter().collect();
-        if events.iter().any(|event| matches!(event, RebalanceEvent::Revoked(_))) {
+        if !revoked.is_empty() {
             // The partitions are not reassigned until this member rejoins.
             self.commit().await.map_err(WorkerError::into_restart)?;
             let tasks = self.tasks.iter();

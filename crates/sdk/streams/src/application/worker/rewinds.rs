@@ -15,6 +15,9 @@ impl Worker {
             // A lookup that is in flight may return the end of the old log.
             self.pending_ends = None;
             self.upstream_waits.clear();
+            if let Some(stepper) = &mut self.stepper {
+                stepper.forget_cut();
+            }
             let mut tasks = self.tasks.values_mut();
             if let Some(input) = tasks.find_map(|work| work.inputs.get_mut(&rewind.partition)) {
                 input.rewind(rewind.offset);
