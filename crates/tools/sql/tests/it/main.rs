@@ -5,6 +5,7 @@ mod column_types;
 mod key_lookups;
 mod late_records;
 mod streams_reader;
+mod view_boundaries;
 mod view_failures;
 mod view_owners;
 mod view_repairs;
