@@ -167,7 +167,8 @@ def _postgres() -> Iterator[str]:
             shutil.chown(directory, "postgres")
             as_owner = ["setpriv", "--reuid=postgres", "--regid=postgres", "--clear-groups"]
         data = directory / "data"
-        run([*as_owner, _program("initdb"), "-D", data, "-U", "bench", "-A", "trust", "--locale=C", "--no-sync"])
+        settings = ["-U", "bench", "-A", "trust", "-E", "UTF8", "--locale=C", "--no-sync"]
+        run([*as_owner, _program("initdb"), "-D", data, *settings])
 
         with socket.create_server(("127.0.0.1", 0)) as unused:
             port = unused.getsockname()[1]
