@@ -219,6 +219,28 @@ class Lookups(ViewTest):
         with ThreadPoolExecutor() as threads:
             list(threads.map(read_own_writes, "abcd"))
 
+    def test_a_row_that_moves_to_another_record_key_is_always_found_once(self):
+        create("moving", partitions=2, config=COMPACTED)
+        send("moving", {"id": 7, "owner": 0}, "[7,0]", partition=0)
+        flush()
+        writer = Producer({"bootstrap.servers": BOOTSTRAP, "transactional.id": "moving", "linger.ms": 0})
+        writer.init_transactions(TIMEOUT_S)
+
+        def move():
+            for owner in range(1, 40):
+                writer.begin_transaction()
+                writer.produce("moving", None, f"[7,{owner - 1}]", partition=(owner - 1) % 2)
+                writer.produce("moving", json.dumps({"id": 7, "owner": owner}), f"[7,{owner}]", partition=owner % 2)
+                writer.commit_transaction(TIMEOUT_S)
+
+        query = "select id from latest(moving) where id = %s"
+        self.assert_compiled(query, [7], [(7,)])
+        with ThreadPoolExecutor() as threads:
+            moving = threads.submit(move)
+            while not moving.done():
+                self.assertEqual(self.find(query, 7), [(7,)])
+            moving.result()
+
     def test_erased_trimmed_and_recreated_records_are_gone(self):
         # The topic is not compacted, so the erasure writes no tombstone.
         create("people")

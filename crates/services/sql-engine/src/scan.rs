@@ -232,6 +232,11 @@ impl Scan {
         writer.flush().await
     }
 
+    /// Whether the query selects another record key than `key`.
+    fn excludes(&self, key: &str) -> bool {
+        matches!(&self.key, Some(Key::Record(wanted)) if wanted != key)
+    }
+
     /// The newest records of the selected key with the indexes of their ranges, if an index has them.
     async fn look_up(&self, ranges: &[OffsetRange]) -> Result<Option<Vec<(usize, Record)>>> {
         let (Some(mut reader), Some(key)) = (self.index.clone(), &self.key) else {

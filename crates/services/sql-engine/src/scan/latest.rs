@@ -9,7 +9,6 @@ use datafusion::execution::memory_pool::MemoryReservation;
 use keld_record::{Header, Record};
 use keld_schemas::TypesHeader;
 
-use super::key_index::Key;
 use super::range_reader::size;
 use super::removals::Removals;
 use super::snapshot_end::{self, SourceBoundary};
@@ -65,7 +64,7 @@ pub(super) async fn newest_records(
                         }
                         continue;
                     };
-                    if matches!(&scan.key, Some(Key::Record(wanted)) if *wanted != *key) {
+                    if scan.excludes(&key) {
                         continue;
                     }
                     let mut kept = detached(&record);

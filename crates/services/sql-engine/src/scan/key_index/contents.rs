@@ -7,13 +7,16 @@
 //!
 //! The second kind assumes nothing about how a record key is made from its row.
 
+use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::{Buf as _, BufMut as _, Bytes};
 use datafusion::arrow::array::RecordBatch;
 use datafusion::common::ScalarValue;
 use keld_client::Offset;
+use keld_env::Monotonic;
 use keld_record::{Header, Record};
 
 use super::key_columns::Key;
@@ -33,6 +36,12 @@ const UNDECODABLE: Digest = [0; 16];
 /// An index with fewer record keys is never built again only to drop the dead ones.
 const WASTED_KEYS_MIN: u64 = 1_000_000;
 
+/// The time within which a commit reaches all its partitions.
+pub(super) const COMMIT_DURATION_MAX: Duration = Duration::from_secs(1);
+
+/// Bounds the memory of the recent moves, and the search among them.
+const MOVES_MAX: usize = 1 << 15;
+
 pub(super) struct Contents {
     store: Store,
     removals: Removals,
@@ -45,6 +54,9 @@ pub(super) struct Contents {
     keys: u64,
     /// The tombstones that were added since the index first caught up, if it has.
     deletions: Option<u64>,
+    /// The values that have recently gained or lost a record key, with the time of that fetch.
+    moves: VecDeque<(Monotonic, Digest)>,
+    fetched_at: Monotonic,
 }
 
 /// The result of a search.
@@ -90,7 +102,22 @@ impl Contents {
             has_undecodable: false,
             keys: 0,
             deletions: None,
+            moves: VecDeque::new(),
+            fetched_at: Monotonic::ZERO,
         }
+    }
+
+    /// Notes the time of the fetch whose records follow.
+    pub(super) fn begin_fetch(&mut self, now: Monotonic) {
+        self.fetched_at = now;
+        while self.moves.pop_front_if(|(at, _)| *at + COMMIT_DURATION_MAX < now).is_some() {}
+    }
+
+    /// When a record key last gained or lost the values of `key`, if that was recent.
+    pub(super) fn moved_at(&self, key: &Key) -> Option<Monotonic> {
+        let Key::Columns(values) = key else { return None };
+        let values = self.column_values(values);
+        self.moves.iter().rfind(|(_, it)| *it == values).map(|(at, _)| *at)
     }
 
     /// Notes that the records of `partition` below `start` are gone.
@@ -157,6 +184,9 @@ impl Contents {
             let is_elsewhere =
                 |values: &Digest| versions.iter().any(|it| it.values == Some(*values));
             if old_values != values {
+                self.moves
+                    .extend(old_values.into_iter().chain(values).map(|it| (self.fetched_at, it)));
+                self.moves.drain(..self.moves.len().saturating_sub(MOVES_MAX));
                 if let Some(old) = old_values.filter(|it| !is_elsewhere(it)) {
                     self.unlist(&old, &key)?;
                 }

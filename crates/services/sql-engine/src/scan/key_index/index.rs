@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use keld_client::{
@@ -16,7 +17,7 @@ use keld_transport::timer;
 use parking_lot::{Mutex, RwLock};
 use tokio::task::block_in_place;
 
-use super::contents::{AddError, Contents, Found};
+use super::contents::{AddError, COMMIT_DURATION_MAX, Contents, Found};
 use super::key_columns::{Key, KeyColumns};
 use super::store::Stores;
 use super::tail::{self, Obstacle, Position, Tail};
@@ -28,6 +29,8 @@ const REBUILDS_MAX: u32 = 2;
 
 /// More records are added outside the runtime's workers, because the store can stall a writer.
 const INLINE_RECORDS_MAX: usize = 64;
+
+const COMMIT_POLL: Duration = Duration::from_millis(2);
 
 pub(super) struct Index {
     table: Arc<TableSpec>,
@@ -63,6 +66,19 @@ struct Cursor {
     round: Option<(u64, Vec<i64>)>,
     /// The first fetch of the last complete round.
     complete: u64,
+    /// The open transactions at the first fetch of the latest round.
+    open: Vec<OpenTransaction>,
+}
+
+/// The index of a partition, and its last stable offset.
+type OpenTransaction = (usize, i64);
+
+/// The sign that a result may have only a part of a transaction. A joined row can move to a record
+/// key in another partition, and is missing or doubled until both have the commit.
+struct Move {
+    at: Monotonic,
+    /// The rest of the transaction may be in one of these.
+    open: Vec<OpenTransaction>,
 }
 
 impl Index {
@@ -95,6 +111,32 @@ impl Index {
         key: Option<&Key>,
         is_authorized: &mut bool,
     ) -> Option<Found> {
+        let clock = &*context.client().env().clock;
+        let mut deadline = None;
+        let mut awaited: Option<Move> = None;
+        loop {
+            let (found, moved) = self.find_in_round(context, key, is_authorized).await?;
+            let Some(moved) = moved else { return Some(found) };
+
+            match awaited.as_ref().filter(|it| it.at == moved.at) {
+                Some(first) if first.open.iter().any(|it| moved.open.contains(it)) => {}
+                Some(_) => return Some(found),
+                None => awaited = Some(moved),
+            }
+            let now = clock.monotonic();
+            if now >= *deadline.get_or_insert(now + COMMIT_DURATION_MAX) {
+                return Some(found);
+            }
+            timer::sleep(clock, COMMIT_POLL).await;
+        }
+    }
+
+    async fn find_in_round(
+        &self,
+        context: &StatementContext,
+        key: Option<&Key>,
+        is_authorized: &mut bool,
+    ) -> Option<(Found, Option<Move>)> {
         let client = context.client();
         let clock = &*client.env().clock;
         let earlier = self.fetches.load(Ordering::SeqCst);
@@ -118,9 +160,14 @@ impl Index {
                 Ok(()) if is_current(&cursor) => {
                     // The next round may fetch during the search, but cannot change the contents.
                     let contents = self.contents.read();
+                    let open = cursor.open.clone();
                     drop(cursor);
-                    let found = contents.as_ref()?.find(&self.table, key?);
-                    return found.map_err(|error| self.abandon(&error.into())).ok()?;
+
+                    let (contents, key) = contents.as_ref().zip(key)?;
+                    let found = contents.find(&self.table, key);
+                    let found = found.map_err(|error| self.abandon(&error.into())).ok()??;
+                    let moved_at = (found.records.len() != 1).then(|| contents.moved_at(key));
+                    return Some((found, moved_at.flatten().map(|at| Move { at, open })));
                 }
                 Ok(()) => {
                     failing_since = None;
@@ -139,7 +186,7 @@ impl Index {
                 Err(Obstacle::Throttled(pause)) => pause,
                 Err(Obstacle::Transient) => match failing_since {
                     // New metadata is usually enough.
-                    None => std::time::Duration::ZERO,
+                    None => Duration::ZERO,
                     Some(_) => client.config().retry_backoff,
                 },
             };
@@ -195,6 +242,10 @@ impl Index {
 
         let stable_ends = || (number, tails.iter().map(|it| it.stable_end).collect());
         let (first, ends) = cursor.round.get_or_insert_with(stable_ends).clone();
+        if first == number {
+            let open = tails.iter().enumerate().filter(|(_, it)| it.has_open_transaction);
+            cursor.open = open.map(|(partition, it)| (partition, it.stable_end)).collect();
+        }
         let has_advanced = self.add(cursor, context, tails, &ends).await?;
 
         match cursor.positions.iter().zip(&ends).position(|(it, end)| it.next < *end) {
@@ -261,6 +312,7 @@ impl Index {
             *self.contents.write() = Some(Contents::new(store, tails.len()));
         }
         if let Some(contents) = &mut *self.contents.write() {
+            contents.begin_fetch(context.client().env().clock.monotonic());
             tails.iter().enumerate().for_each(|(partition, it)| contents.trim(partition, it.start));
         }
 

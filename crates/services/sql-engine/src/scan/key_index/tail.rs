@@ -40,6 +40,7 @@ pub(super) struct Position {
 pub(super) struct Tail {
     pub(super) start: i64,
     pub(super) stable_end: i64,
+    pub(super) has_open_transaction: bool,
     bytes: Bytes,
     /// The first offset and the producer of each aborted transaction, the latest first.
     aborted: Vec<(i64, i64)>,
@@ -174,6 +175,7 @@ impl Tail {
         Ok(Self {
             start: data.log_start_offset,
             stable_end: data.last_stable_offset,
+            has_open_transaction: data.last_stable_offset < data.high_watermark,
             bytes: data.records.as_ref().and_then(Records::to_bytes).unwrap_or_default(),
             aborted,
         })
