@@ -151,9 +151,9 @@ keld schema get orders-value
 keld config set topic:_schemas cleanup.policy=delete
 suggests health "keld config set topic:_schemas cleanup.policy=compact"
 keld sql 'show views'
-keld topic create balances
-printf 'anna:{"cents":450}\n' | keld produce balances -K :
-keld get balances anna
+keld topic create wallets
+printf 'anna:{"cents":450}\n' | keld produce wallets -K :
+keld get wallets anna
 mkdir -p declared/dashboards
 printf '%s\n' '-- panel number: Orders' 'SELECT count(*) FROM orders;' >declared/dashboards/sales.sql
 keld dashboard create sales declared/dashboards/sales.sql
