@@ -70,8 +70,8 @@ enum Step {
 
 struct Warnings {
     found_at: Monotonic,
-    /// Whether a snapshot was open, and whether the topic was trimmed.
-    table_state: (bool, bool),
+    /// Whether a snapshot was open, and how far the topic was trimmed.
+    table_state: (bool, i64),
     notices: Vec<String>,
 }
 
@@ -178,7 +178,7 @@ impl PreparedLookup {
         self.decoder = Some(decoder);
 
         let now = context.client().env().clock.monotonic();
-        let table_state = (found.is_snapshot_open, found.is_trimmed);
+        let table_state = (found.is_snapshot_open, found.trimmed);
         let is_recent =
             |it: &&Warnings| it.table_state == table_state && now < it.found_at + WARNINGS_AGE_MAX;
         let repeat = |notices: &[String]| {
@@ -188,7 +188,7 @@ impl PreparedLookup {
             repeat(&warnings.notices);
         } else {
             repeat(&self.planning_notices);
-            Box::pin(check_rows(context, &self.table, found.is_snapshot_open, found.is_trimmed))
+            Box::pin(check_rows(context, &self.table, found.is_snapshot_open, found.trimmed > 0))
                 .await?;
             add_warnings.await;
             let notices = context.progress().notices();

@@ -247,7 +247,7 @@ impl Scan {
         let found = found.filter(|it| it.records.iter().all(|(index, _)| *index < ranges.len()));
         let Some(found) = found else { return Ok(None) };
 
-        latest::check_rows(&self.context, &self.table, found.is_snapshot_open, found.is_trimmed)
+        latest::check_rows(&self.context, &self.table, found.is_snapshot_open, found.trimmed > 0)
             .await?;
         Ok(Some(found.records))
     }

@@ -66,7 +66,8 @@ pub(crate) struct Found {
     /// log. It may delete its key.
     pub(crate) records: Vec<(usize, Record)>,
     pub(crate) is_snapshot_open: bool,
-    pub(crate) is_trimmed: bool,
+    /// The sum of the log start offsets, which every trim raises.
+    pub(crate) trimmed: i64,
 }
 
 /// Why records cannot be indexed.
@@ -220,7 +221,7 @@ impl Contents {
         Ok(Some(Found {
             records: versions.into_iter().map(|it| (it.partition, it.record)).collect(),
             is_snapshot_open: self.removals.is_snapshot_open(),
-            is_trimmed: self.starts.iter().any(|start| *start > 0),
+            trimmed: self.starts.iter().sum(),
         }))
     }
 
