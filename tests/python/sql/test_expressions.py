@@ -273,7 +273,6 @@ class Expressions(unittest.TestCase):
             "select sum(coalesce(price, 0)) as v from sales group by id",
             "select lag(price, 1, 0) over (order by id) as v from sales",
             "select price as v from sales union all select 0",
-            "select 1.50 as v",
         ]:
             query = f"select {{}}::text as result from ({rows}) s order by 1".format
             with self.subTest(rows):
@@ -320,7 +319,7 @@ class Expressions(unittest.TestCase):
         self.assertIsNone(self.difference(keld, f"select id from {rows} order by v, id"))
         self.assertRaisesRegex(psycopg.Error, "cannot merge JSON", keld.execute, f"select j || v from {rows}")
         query = f"select id from {rows} where j->'n' in (select to_jsonb(n) from sales)"
-        self.assertRaisesRegex(psycopg.Error, "cannot compare JSON", keld.execute, query)
+        self.assertIsNone(self.difference(keld, f"{query} order by id"))
 
     def test_without_postgres_types_a_json_column_is_compared_as_text(self):
         query = """select j->'s' = v from (select '{"s": "1"}'::jsonb as j, '1'::jsonb as v) s"""
@@ -332,13 +331,13 @@ class Expressions(unittest.TestCase):
         rows = """(select id, '{"a":1,"b":2}'::jsonb as j, '{"b": 2, "a": 1}'::jsonb as k from sales)"""
         self.assertIsNone(self.difference(keld, f"select id from {rows} s where j = k order by id"))
         for query in (
-            f"select distinct j from {rows} s",
+            f"select count(*) from (select distinct j from {rows} s) d",
             f"select count(distinct j) from {rows} s",
             f"select count(*) from {rows} s group by j",
             f"select count(*) from {rows} s join {rows} t on s.j = t.k",
         ):
             with self.subTest(query):
-                self.assertRaisesRegex(psycopg.Error, "by a JSON value", keld.execute, query)
+                self.assertIsNone(self.difference(keld, query))
                 self.connect("off").execute(query)
 
     def test_a_quotient_does_not_lose_its_fraction(self):
@@ -515,7 +514,7 @@ class Expressions(unittest.TestCase):
             send("kinds", {"after": row, "source": {"version": "keld-1"}, "op": "c"}, str(row["id"]))
         flush()
 
-    def test_a_source_type_that_sql_lacks_is_right_or_warns(self):
+    def test_a_source_type_that_sql_lacks_is_right_or_warns_without_postgres_types(self):
         self.capture_source_table()
         keld, notices = self.connect("on"), []
         keld.add_notice_handler(lambda notice: notices.append(notice.message_primary))
@@ -539,7 +538,7 @@ class Expressions(unittest.TestCase):
         query = "select max(m), max(iv), max(t), max(length(c)), count(*) filter (where c = 'PL') from latest(kinds)"
         self.assertEqual(keld.execute(query).fetchone(), ("sad", "1 mon -00:05:06", 36_000_000_000, 3, 2))
         keld.execute("select rank() over (order by iv) from latest(kinds)")
-        for cause in "m is an enum", "iv is an interval", "is a time", "c is a char(3)":
+        for cause in "m is ordered as text", "iv is ordered as text":
             self.assertIn(cause, str(notices))
 
     def test_result_types_without_postgres_types(self):

@@ -142,7 +142,7 @@ class ReleasedViews(ViewTest):
         self.store(self.load("new", "visits"))
         self.sql("create materialized view newest as select max(seen) as seen from new_visits")
         self.assertEqual(self.current("newest"), [(LOCAL,)])
-        self.assertRegex(self.stored("newest")["view"]["layout"], "^v10;")
+        self.assertRegex(self.stored("newest")["view"]["layout"], "^v11;")
 
     def test_wrong_days_and_cents_are_rebuilt(self) -> None:
         definitions = self.load("wrong", "visits", "plain_counts", "plain_cents", "plain_days", "plain_dates")

@@ -26,14 +26,6 @@ class Statements(unittest.TestCase):
         self.assertEqual(dict(zip(expected, found, strict=True)), expected)
         self.assertEqual(rows(f"{zone} reset timezone; select at::date from nights"), [("2026-07-01",)])
 
-    def test_only_a_view_with_times_warns_of_utc(self):
-        create("naps", [{"at": "2026-07-01T22:30:00Z", "n": 1}])
-        for name, key, warns in ("by_n", "n", False), ("by_day", "at::date", True):
-            view = f"materialized view naps_{name}"
-            query = f"select {key} k, count(*) c from naps group by 1"
-            found = warnings(f"set timezone = 'Europe/Warsaw'; create {view} as {query}; drop {view}")
-            self.assertEqual("evaluated in UTC" in found, warns)
-
     def test_a_plain_view_runs_inside_its_readers_query(self):
         create("trips", [{"cityId": 1, "km": 5}, {"cityId": 1, "km": 50}, {"cityId": 2, "km": 70}])
         output("create view Far as select * from trips where km > 10")
@@ -81,8 +73,7 @@ class Statements(unittest.TestCase):
             ("_value#>>'{o,a,1}'", "2"),
             ("_value->'s' = '123'", False),
             ("(_value->'n') is null", False),
-            # The manual lists this difference from PostgreSQL.
-            ("'[1,2]'::jsonb->>'0'", "1"),
+            ("'[1,2]'::jsonb->>'0'", None),
         ]
         columns = ", ".join(f"{expression} as c{index}" for index, (expression, _) in enumerate(cases))
         [row] = rows(f"select {columns} from scalars")
@@ -91,7 +82,9 @@ class Statements(unittest.TestCase):
         self.assertEqual(rows(untyped), [(True, True)])
 
         inner = "(select _value->'s' s, _value->'o'->'a' a, jsonb_extract_path(_value, 's') p from scalars)"
-        self.assertIn("need the result of -> directly", error(f"select jsonb_typeof(s) from {inner}"))
+        self.assertEqual(rows(f"select jsonb_typeof(s) from {inner}"), [("string",)])
+        untyped = f"set postgres_types = off; select jsonb_typeof(s) from {inner}"
+        self.assertIn("need the result of -> directly", error(untyped))
         self.assertEqual(rows(f"select jsonb_typeof(p), jsonb_array_length(a) from {inner}"), [("string", 2)])
 
     def test_a_column_that_holds_json_is_compared_as_jsonb(self):
@@ -108,7 +101,7 @@ class Statements(unittest.TestCase):
         ]:
             self.assertEqual(rows(f"select {condition} as c from holding"), [(expected,)], condition)
         self.assertEqual(rows("select count(*) from holding a join holding b on a.t = b.v"), [(1,)])
-        self.assertIn("needs the result of -> directly", error("select s = 'null'::jsonb from holding"))
+        self.assertEqual(rows("select s = 'null'::jsonb from holding"), [(False,)])
         output("drop view holding")
 
     def test_jsonb_operators_and_functions(self):

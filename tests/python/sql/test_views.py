@@ -64,7 +64,7 @@ class Streams(unittest.TestCase):
         server.kill()
         output(f"create materialized view rounded as {query}; create materialized view truncated as {query}")
         stored = json.loads(rows("select _value from latest(_keld_sql) where _key = 'truncated'")[0][0])
-        stored["view"]["layout"] = stored["view"]["layout"].replace("v9;", "v1;")
+        stored["view"]["layout"] = stored["view"]["layout"].replace("v11;", "v1;")
         send("_keld_sql", stored, "truncated")
         flush()
         server.start()

@@ -21,7 +21,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::corrections::Corrections;
 use crate::table::Tables;
-use crate::types::{Column, ColumnType};
+use crate::types::{Column, ColumnType, UTC};
 use crate::{ErrorKind, OffsetRange, Result, SourceKinds, SqlError, StatementContext};
 
 /// The topic of the definitions.
@@ -127,7 +127,7 @@ pub struct View {
     /// The time between the refreshes of a view that is not incremental, or 0 if they are manual.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub refresh_ms: Option<i64>,
-    /// The session settings with which such a view runs its query.
+    /// The session settings with which such a view runs its query, and any view's time zone.
     #[serde(
         default,
         skip_serializing_if = "BTreeMap::is_empty",
@@ -210,6 +210,11 @@ impl View {
     /// Whether the view has the option `lost_records = 'accept'`.
     pub fn accepts_lost_records(&self) -> bool {
         self.options.get("lost_records").is_some_and(|it| it.eq_ignore_ascii_case("accept"))
+    }
+
+    /// The time zone in which the query is evaluated, as Arrow names it.
+    pub fn time_zone(&self) -> &str {
+        self.settings.get("timezone").map_or(UTC, String::as_str)
     }
 
     /// Whether a user's `CREATE OR REPLACE` has not finished.

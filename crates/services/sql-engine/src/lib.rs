@@ -51,6 +51,7 @@ pub use scan::RangeReader;
 pub use scan::key_index::{KeyForm, KeyIndexes};
 pub use semantics::Semantics;
 pub use semantics::array_literals::{array_parameters, parse_array};
+pub use semantics::guards::guard_failures;
 pub use semantics::value_texts::print_intervals;
 pub use session::{Engine, Planned, Rows, Session};
 pub use settings::{SERVER_VERSION, Settings};

@@ -110,8 +110,7 @@ impl PreparedLookup {
         if rest.exists(has_variable)? {
             return Ok(None);
         }
-        let Some(pipeline) = Pipeline::compile(&planned.state.optimize(&rest)?, &planned.state)?
-        else {
+        let Some(pipeline) = Pipeline::compile(&planned.optimized(&rest)?, &planned.state)? else {
             return Ok(None);
         };
 

@@ -8,8 +8,10 @@ use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
 use datafusion::sql::sqlparser::ast::{self, Ident, SelectItem, SetExpr};
 use datafusion_functions_json::functions::json_union_to_text;
 
-use crate::Result;
+use crate::semantics::lowering::returned_time;
+use crate::semantics::typing::PgType;
 use crate::statement::Query;
+use crate::{Result, Semantics};
 
 /// The expression inside any casts and parentheses, which DataFusion leaves out of a name.
 pub(crate) fn uncast(mut expr: &ast::Expr) -> &ast::Expr {
@@ -67,8 +69,13 @@ fn select_items(mut body: &SetExpr) -> &[SelectItem] {
 }
 
 /// Renames the columns of `plan`, and converts the results of `->`, which are Arrow unions, to JSON
-/// text.
-pub(crate) fn present(plan: LogicalPlan, query: &Query) -> Result<LogicalPlan> {
+/// text. A query also returns a source's time as a time, whose count a view stores.
+pub(crate) fn present(
+    plan: LogicalPlan,
+    types: &[PgType],
+    query: &Query,
+    rules: Semantics,
+) -> Result<LogicalPlan> {
     let (ast::Statement::Query(syntax), false) = (&*query.syntax, query.is_catalog) else {
         return Ok(plan);
     };
@@ -95,7 +102,9 @@ pub(crate) fn present(plan: LogicalPlan, query: &Query) -> Result<LogicalPlan> {
     }
     let mut taken: HashSet<String> =
         plan.schema().fields().iter().map(|it| it.name().to_lowercase()).collect();
-    let columns = plan.schema().iter().zip(sources).map(|((qualifier, field), source)| {
+    let has_times = rules >= Semantics::V7 && !query.is_view && !query.is_scheduled;
+    let columns = plan.schema().iter().zip(sources).zip(types);
+    let columns = columns.map(|(((qualifier, field), source), own)| {
         let name = match source {
             Some(SelectItem::UnnamedExpr(expr)) => {
                 Some(default_name(expr)).filter(|it| taken.insert(it.to_lowercase()))
@@ -103,6 +112,9 @@ pub(crate) fn present(plan: LogicalPlan, query: &Query) -> Result<LogicalPlan> {
             _ => None,
         };
         let column = Expr::from((qualifier, field));
+        if let Some(time) = returned_time(column.clone(), own).filter(|_| has_times) {
+            return time.alias_qualified(qualifier.cloned(), name.as_ref().unwrap_or(field.name()));
+        }
         match (field.data_type(), name) {
             (DataType::Union(..), name) => {
                 json_union_to_text(column).alias(name.as_ref().unwrap_or(field.name()))

@@ -1,15 +1,12 @@
 //! Gives PostgreSQL's result where DataFusion would give another one without an error.
 //!
-//! `syntax` runs before planning, and `typed_forms`, `quotients` and `sort_aliases` during it.
-//! `lateral`, `correlation`, `row_comparisons`, `lists`, `text_casts`, `rounding`, `epochs`,
-//! `local_times` and `zero_divisors` run after it.
-//! The other modules run in an analyzer rule, which sees the values of
-//! parameters. No rule after planning may change the type of an expression, except that
-//! `branch_types` first corrects the types that DataFusion reports.
+//! `syntax` and `typed_forms` write a statement so that it is planned with PostgreSQL's result types.
+//! [`reshape`] then changes the shape of the plan, and `lowering` its expressions, by the types that
+//! `typing` gives them. The rules that need the values of parameters run in DataFusion's analyzer.
 
 use std::sync::Arc;
 
-use datafusion::arrow::datatypes::{DataType, FieldRef};
+use datafusion::arrow::datatypes::DataType;
 use datafusion::common::DFSchema;
 use datafusion::common::tree_node::{Transformed, TreeNode as _, TreeNodeRecursion};
 use datafusion::config::ConfigOptions;
@@ -22,6 +19,7 @@ use datafusion::optimizer::AnalyzerRule;
 use datafusion::optimizer::analyzer::resolve_grouping_function::ResolveGroupingFunction;
 use datafusion::optimizer::analyzer::type_coercion::TypeCoercion;
 
+use crate::expansion;
 use crate::time_zone::localized;
 use crate::types::ColumnType;
 
@@ -29,37 +27,40 @@ pub(crate) mod array_literals;
 pub(crate) mod branch_types;
 pub(crate) mod calls;
 mod conditions;
-pub(crate) mod correlation;
+mod correlation;
 mod decimals;
 mod epochs;
 mod filtered_aggregates;
+pub(crate) mod guards;
 mod integers;
 mod interval_fields;
+mod interval_text;
 pub(crate) mod intervals;
 pub(crate) mod json;
+mod json_extraction;
 pub(crate) mod json_objects;
 mod json_order;
 pub(crate) mod kernel;
-pub(crate) mod lateral;
+mod lateral;
 mod lists;
+mod literals;
 pub(crate) mod local_times;
+pub(crate) mod lowering;
 mod mode;
-mod places;
-pub(crate) mod quotients;
+mod ordered_inputs;
 mod rounding;
 mod row_comparisons;
 mod set_operations;
 mod similar_to;
-pub(crate) mod sort_aliases;
+mod sort_aliases;
 mod subqueries;
 mod sum;
 pub(crate) mod syntax;
-mod text_casts;
 pub(crate) mod time_formats;
 mod timestamps;
 pub(crate) mod typed_forms;
+pub(crate) mod typing;
 pub(crate) mod value_texts;
-mod zero_divisors;
 
 /// A version of the rules by which a query is evaluated.
 ///
@@ -82,6 +83,9 @@ pub enum Semantics {
     V5,
     /// Like `V5`, with the setting `postgres_types`.
     V6,
+    /// Like `V6`, and literals and the `avg` of integers are decimals, `->` returns JSON text, source
+    /// types have their own operators everywhere, and conditions guard a division.
+    V7,
 }
 
 /// Replaces one node of an expression, whose operands are already corrected.
@@ -100,9 +104,6 @@ const CORRECTIONS: &[Correction] = &[
     filtered_aggregates::correct,
 ];
 
-/// These run first with `postgres_types`, because other rules correct their results.
-const EARLY_CORRECTIONS: &[Correction] = &[row_comparisons::correct, lists::correct_subscript];
-
 #[derive(Debug)]
 struct Corrections;
 
@@ -114,7 +115,8 @@ pub(crate) fn install(mut state: SessionState) -> SessionState {
     // Conditions are already pushed down in the logical plan.
     let mut physical_rules = state.physical_optimizers().to_vec();
     physical_rules.retain(|rule| !rule.name().starts_with("FilterPushdown"));
-    let mut functions: Vec<_> = json::functions().into_iter().map(Arc::new).collect();
+    let mut functions: Vec<_> =
+        json::functions().into_iter().chain(lists::functions()).map(Arc::new).collect();
     let mut builder = SessionStateBuilder::new_from_existing(state);
     builder.scalar_functions().get_or_insert_default().append(&mut functions);
     builder
@@ -135,15 +137,14 @@ pub(crate) fn add_planners(
 ) -> Result<()> {
     let timestamp = localized(&ColumnType::Timestamp.arrow(), zone);
     if semantics >= Semantics::V5 {
-        let has_postgres_types = semantics == Semantics::V6;
-        let widths = Arc::new(quotients::RelationWidths::default());
+        let relations = Arc::default();
         state.register_expr_planner(Arc::new(typed_forms::Planner {
             timestamp: timestamp.clone(),
-            has_postgres_types,
-            widths: Arc::clone(&widths),
+            semantics,
+            relations: Arc::clone(&relations),
         }))?;
-        let relations = branch_types::Planner::new(has_postgres_types.then_some(widths));
-        state.register_relation_planner(Arc::new(relations))?;
+        let planner = branch_types::Planner::new(semantics, relations);
+        state.register_relation_planner(Arc::new(planner))?;
         state.register_udf(Arc::new(json_objects::function()))?;
     }
     if semantics >= Semantics::V2 {
@@ -160,64 +161,30 @@ impl AnalyzerRule for Corrections {
 
     fn analyze(&self, plan: LogicalPlan, _config: &ConfigOptions) -> Result<LogicalPlan> {
         let corrected = plan.transform_up_with_subqueries(|node| {
-            correct_expressions(node, CORRECTIONS)?
-                .transform_data(subqueries::correct)?
-                .transform_data(set_operations::correct)
+            correct_expressions(node, CORRECTIONS)?.transform_data(subqueries::correct)
         });
         Ok(corrected?.data)
     }
 }
 
-/// Applies the rule of [`Semantics::V4`] that needs the types of columns.
-pub(crate) fn compare_json_columns(plan: LogicalPlan) -> Result<LogicalPlan> {
-    let is_union = |field: &FieldRef| matches!(field.data_type(), DataType::Union(..));
-    let corrected = plan.transform_up_with_subqueries(|node| {
-        if node.inputs().iter().any(|input| input.schema().fields().iter().any(is_union)) {
-            correct_expressions(node, &[json::compare_columns])
-        } else {
-            Ok(Transformed::no(node))
-        }
-    });
-    Ok(corrected?.data)
-}
-
-/// Applies the rules of [`Semantics::V5`] that follow planning.
-pub(crate) fn correct_days_and_amounts(
-    plan: LogicalPlan,
-    semantics: Semantics,
-) -> Result<LogicalPlan> {
-    let mut plan = branch_types::widen(plan)?;
-    if semantics == Semantics::V6 {
-        plan.apply_with_subqueries(quotients::check)?;
-        plan = plan
-            .transform_up_with_subqueries(|node| correct_expressions(node, EARLY_CORRECTIONS))?
-            .data;
-        plan = text_casts::apply(plan)?;
-    }
-
-    let mut rounding = rounding::Rounding::new(semantics == Semantics::V6);
-    let corrected = plan.transform_up_with_subqueries(|node| {
-        if semantics == Semantics::V6 {
-            local_times::check_union(&node)?;
-        }
-        rounding.visit(node, |rounding, node| {
-            let correct = |expr: &Expr, schema: &DFSchema| -> Result<Option<Expr>> {
-                if semantics == Semantics::V6
-                    && let Some(corrected) = local_times::correct_mixed(expr, schema)?
-                        .or_else(|| intervals::keep_fields(expr, schema))
-                {
-                    return Ok(Some(corrected));
-                }
-                Ok(rounding
-                    .correct(expr, schema)?
-                    .or_else(|| epochs::correct(expr, schema))
-                    .or_else(|| local_times::correct(expr, schema)))
-            };
-            correct_expressions(node, &[correct])
-        })
-    });
-    let plan = corrected?.data;
-    if semantics == Semantics::V6 { zero_divisors::apply(plan) } else { Ok(plan) }
+/// Applies the rewrites of a plan's shape, in this order. `is_view` is set for an incremental view.
+pub(crate) fn reshape(plan: LogicalPlan, rules: Semantics, is_view: bool) -> Result<LogicalPlan> {
+    use Semantics::{V2, V4, V5, V6, V7};
+    type Rewrite<'r> = &'r dyn Fn(LogicalPlan) -> Result<LogicalPlan>;
+    let rewrites: [(bool, Rewrite<'_>); 9] = [
+        (true, &sort_aliases::restore),
+        (true, &lateral::unnest_left_side),
+        // The later rewrites copy expressions and subqueries.
+        (true, &|plan| Ok(expansion::check_plan(&plan).map(|()| plan)?)),
+        (rules >= V4, &correlation::join_outer_values),
+        (rules >= V5, &|plan| branch_types::widen(plan, rules)),
+        (rules >= V2, &set_operations::count_duplicates),
+        (rules >= V6, &row_comparisons::expand),
+        (rules >= V7, &ordered_inputs::keep_order),
+        (rules >= V7 && is_view, &ordered_inputs::drop_sorts),
+    ];
+    let mut wanted = rewrites.into_iter().filter(|(applies, _)| *applies);
+    wanted.try_fold(plan, |plan, (_, rewrite)| rewrite(plan))
 }
 
 pub(crate) fn correct_expressions(

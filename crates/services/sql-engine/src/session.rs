@@ -24,13 +24,14 @@ use crate::context::Snapshots;
 use crate::name::{DATABASE, SCHEMA};
 use crate::provider::TopicTable;
 use crate::rewrite::{References, TableReference};
+use crate::semantics::typing::PgType;
 use crate::statement::{CreateTable, Name, Query};
 use crate::table::{TableSpec, Tables};
 use crate::types::UTC;
 use crate::{
     ErrorKind, Progress, Result, Semantics, Settings, StatementContext, catalog, expansion,
-    numerals, plain_views, postgres_catalog, result_columns, semantics, size_limit, source_kinds,
-    subscription, time_zone, windows,
+    numerals, plain_views, postgres_catalog, result_columns, semantics, size_limit, subscription,
+    time_zone, windows,
 };
 
 mod transaction;
@@ -70,6 +71,8 @@ pub struct Planned {
     pub semantics: Semantics,
     /// Whether the query has `*`, which must show every field.
     pub(crate) has_wildcard: bool,
+    /// The types of its columns.
+    pub(crate) types: Vec<PgType>,
 }
 
 impl Planned {
@@ -172,10 +175,11 @@ impl Session {
         expansion::check_syntax(&query.syntax)?;
         let mut syntax = query.syntax.clone();
         // Any server must compute the same rows for a view.
-        let zone = if query.is_view { UTC } else { context.settings().time_zone() };
+        let zone = if query.is_view { query.zone.as_str() } else { context.settings().time_zone() };
         let rules = match query {
             Query { is_catalog: true, .. } => Semantics::V1,
             Query { is_view: true, .. } => query.semantics,
+            Query { is_scheduled: true, .. } => context.settings().semantics().min(query.semantics),
             _ => context.settings().semantics(),
         };
         let mut has_wildcard = false;
@@ -207,14 +211,14 @@ impl Session {
             let tables: Tables = try_join_all(resolving).await?.into_iter().collect();
             references.rewrite(&mut syntax, &tables, rules)?;
             if rules >= Semantics::V5 {
-                semantics::typed_forms::mark(&mut syntax, rules == Semantics::V6);
+                semantics::typed_forms::mark(&mut syntax, rules);
             }
             (planner, tables)
         };
         let schema = MemorySchemaProvider::new();
         for (name, spec) in &tables {
             let reader = (!query.is_catalog).then(|| Arc::clone(context));
-            let reads_local_times = rules == Semantics::V6;
+            let reads_local_times = rules >= Semantics::V6;
             let spec = &Arc::new(TableSpec { reads_local_times, ..TableSpec::clone(spec) });
             let mut table: Arc<dyn TableProvider> =
                 Arc::new(TopicTable::new(Arc::clone(spec), reader, zone));
@@ -230,36 +234,25 @@ impl Session {
         semantics::add_planners(&mut state, rules, zone)?;
         // Tools wrap a user's query in `SELECT * FROM (…) LIMIT 1000`, and expect its order.
         state.config_mut().options_mut().sql_parser.enable_subquery_sort_elimination =
-            query.is_view;
+            query.is_view && rules < Semantics::V7;
         let plan = state.statement_to_plan(PlannerStatement::Statement(syntax)).await;
         if !query.is_catalog {
             // An idle session must not keep the statement's connections open.
             database.register_schema(SCHEMA, Arc::new(MemorySchemaProvider::new()))?;
         }
-        let plan = semantics::sort_aliases::restore(plan?)?;
-        let mut plan = semantics::lateral::unnest_left_side(plan)?;
-        expansion::check_plan(&plan)?;
-        if rules >= Semantics::V4 {
-            plan = semantics::compare_json_columns(plan)?;
-            plan = semantics::correlation::join_outer_values(plan)?;
-        }
-        if rules >= Semantics::V5 {
-            plan = semantics::correct_days_and_amounts(plan, rules)?;
-        }
-        let plan = source_kinds::apply(context, plan, &tables, rules)?;
+        let plan = semantics::reshape(plan?, rules, query.is_view)?;
+        let (plan, types) = match query.is_catalog {
+            true => (plan, Vec::new()),
+            false => semantics::lowering::lower(plan, rules, context.progress())?,
+        };
         if !query.is_view && !query.is_scheduled {
             semantics::time_formats::check_durations(&plan)?;
         }
         numerals::check(context, &plan, &tables)?;
         let read_only = SQLOptions::new().with_allow_ddl(false).with_allow_dml(false);
         read_only.with_allow_statements(false).verify_plan(&plan)?;
-        Ok(Planned {
-            plan: result_columns::present(plan, query)?,
-            tables,
-            state,
-            semantics: rules,
-            has_wildcard,
-        })
+        let plan = result_columns::present(plan, &types, query, rules)?;
+        Ok(Planned { plan, tables, state, semantics: rules, has_wildcard, types })
     }
 
     /// Runs `SHOW TABLES`.
@@ -369,9 +362,19 @@ impl Planned {
     pub fn bind(mut self, values: impl Into<ParamValues>) -> Result<Self> {
         self.plan = self.plan.with_param_values(values)?;
         if self.semantics >= Semantics::V5 {
-            self.plan = semantics::branch_types::widen(self.plan)?;
+            self.plan = semantics::branch_types::widen(self.plan, self.semantics)?;
         }
         Ok(self)
+    }
+
+    /// Optimizes `plan`, which is this query or a part of it.
+    pub(crate) fn optimized(&self, plan: &LogicalPlan) -> Result<LogicalPlan> {
+        let plan = self.state.optimize(plan)?;
+        Ok(if self.semantics >= Semantics::V7 {
+            semantics::guards::guard_plan(plan)?
+        } else {
+            plan
+        })
     }
 
     /// Starts the query with the types that it has.
@@ -379,7 +382,8 @@ impl Planned {
         if !context.settings().accepts_lost_records {
             Box::pin(crate::lost_rows::check_versions(context, self)).await?;
         }
-        let physical = self.state.create_physical_plan(&self.plan).await?;
+        let plan = self.optimized(&self.plan)?;
+        let physical = self.state.query_planner().create_physical_plan(&plan, &self.state).await?;
         Ok(Rows {
             held: VecDeque::new(),
             batches: execute_stream(physical, self.state.task_ctx())?,

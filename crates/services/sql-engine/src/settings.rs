@@ -47,8 +47,8 @@ pub struct Settings {
     /// `source_types = off`: the fields of change events and of Connect's envelope have the types of
     /// their JSON.
     source_types: Option<bool>,
-    /// `postgres_types`: arithmetic and time functions have PostgreSQL's result types.
-    postgres_types: Option<bool>,
+    /// The rules that `postgres_types` has chosen.
+    pub semantics: Option<Semantics>,
     /// The longest run time of a statement. `SET statement_timeout` cannot exceed it.
     pub timeout_max: Option<Duration>,
     /// Whether a `REPEATABLE READ` transaction block is open.
@@ -58,7 +58,7 @@ pub struct Settings {
     /// `default_transaction_read_only`.
     pub(crate) is_read_only: bool,
     timeout: Option<Duration>,
-    /// `None` for UTC.
+    /// `None` until it is set, which means UTC.
     time_zone: Option<String>,
     informational: BTreeMap<String, String>,
 }
@@ -90,19 +90,20 @@ impl Settings {
 
     /// The rules by which the session's queries and new views are evaluated.
     pub fn semantics(&self) -> Semantics {
-        if self.has_postgres_types() { Semantics::V6 } else { Semantics::V5 }
+        self.semantics.unwrap_or(Semantics::V7)
     }
 
     fn has_postgres_types(&self) -> bool {
-        self.postgres_types.unwrap_or(true)
+        self.semantics() >= Semantics::V6
     }
 
-    /// These settings, with the `postgres_types` and `source_types` of `defaults` where `SET` has
-    /// chosen none.
+    /// These settings, with the `postgres_types`, `source_types` and time zone of `defaults` where
+    /// `SET` has chosen none.
     #[must_use]
     pub fn with_default_types(&self, defaults: &Self) -> Self {
         Self {
-            postgres_types: self.postgres_types.or(defaults.postgres_types),
+            semantics: self.semantics.or(defaults.semantics),
+            time_zone: self.time_zone.clone().or(defaults.time_zone.clone()),
             source_types: self.source_types.or(defaults.source_types),
             ..self.clone()
         }
@@ -138,7 +139,10 @@ impl Settings {
             ("transaction_read_only", _) => {
                 self.is_block_read_only = self.is_block_read_only.and(Some(switch()? == Some(true)))
             }
-            ("postgres_types", _) => self.postgres_types = switch()?,
+            ("postgres_types", _) => {
+                self.semantics =
+                    switch()?.map(|is_on| if is_on { Semantics::V7 } else { Semantics::V5 });
+            }
             ("pushdown", _) => self.disable_pushdown = switch()? == Some(false),
             ("source_types", _) => self.source_types = switch()?,
             ("type_fallback", _) if switch()? != Some(true) => {}
@@ -149,7 +153,10 @@ impl Settings {
                         "to read times as numbers and decimals as text, run SET source_types = off",
                     ));
             }
-            ("timezone", _) => self.time_zone = time_zone::parse(value.unwrap_or("UTC"))?,
+            ("timezone", _) => {
+                let zone = value.map(time_zone::parse).transpose()?;
+                self.time_zone = zone.map(|it| it.unwrap_or_else(|| UTC.to_owned()));
+            }
             ("statement_timeout", None | Some("0")) => self.timeout = None,
             ("statement_timeout", Some(text)) => {
                 let millis = text.parse().ok().or_else(|| crate::windows::interval_ms(text).ok());
@@ -192,7 +199,7 @@ impl Settings {
             "type_fallback" => switch(false),
             "statement_timeout" => self.timeout().unwrap_or_default().as_millis().to_string(),
             "transaction_isolation" if self.is_repeatable => "repeatable read".to_owned(),
-            "timezone" => self.time_zone.as_deref().unwrap_or("UTC").to_owned(),
+            "timezone" => self.time_zone().replace(UTC, "UTC"),
             _ if INFORMATIONAL.contains(&name) => {
                 self.informational.get(name).cloned().unwrap_or_default()
             }

@@ -1,44 +1,18 @@
 //! Columns whose source type SQL lacks, such as `char(3)` or an enum.
 //!
-//! They keep the type of their JSON, which is released output. This module follows them through a
-//! plan, so that an expression gets the source database's result, or else the statement warns.
+//! They keep the type of their JSON, which is released output. `semantics` follows them through a
+//! plan, so that an expression gets the source database's result, or else is refused.
 
-mod corrections;
-mod interval_extremes;
-mod interval_text;
-mod json_columns;
-mod warnings;
-
-use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-use datafusion::common::Column;
-use datafusion::common::tree_node::Transformed;
-use datafusion::error::Result as PlanResult;
-use datafusion::logical_expr::{Distinct, Expr, LogicalPlan};
 use keld_schemas::TypeTree;
 use serde::{Deserialize, Serialize};
 
+use crate::Planned;
 use crate::semantics::intervals::is_interval;
-use crate::semantics::{json_objects, quotients};
-use crate::table::{TableSpec, Tables};
+use crate::table::TableSpec;
 use crate::types::from_tree::{SqlType, typed_fields};
 use crate::types::{ColumnType, type_at};
-use crate::{Planned, Result, Semantics, StatementContext};
-
-/// The functions whose result has the type of their first argument.
-const TYPE_PRESERVING: [&str; 10] = [
-    "coalesce",
-    "first_value",
-    "greatest",
-    "lag",
-    "last_value",
-    "lead",
-    "least",
-    "max",
-    "min",
-    "nullif",
-];
 
 const UNKNOWN_WIDTH: SourceKind = SourceKind::Integer(IntegerWidth::IntegerOrBigInt);
 
@@ -117,7 +91,7 @@ impl SourceKind {
     }
 
     /// This kind without the comparisons of `jsonb`, if it has JSON.
-    fn as_json(self) -> Option<Self> {
+    pub(crate) fn as_json(self) -> Option<Self> {
         match self {
             Self::Json | Self::JsonText => Some(Self::JsonText),
             Self::JsonList => Some(self),
@@ -126,8 +100,8 @@ impl SourceKind {
     }
 
     /// The kind of an item of this list.
-    fn item(self) -> Option<Self> {
-        (self == Self::JsonList).then_some(Self::JsonText)
+    pub(crate) fn item(self) -> Self {
+        if self == Self::JsonList { Self::JsonText } else { self }
     }
 
     /// Whether the column has a time as a number.
@@ -187,167 +161,23 @@ fn set_width(kinds: &mut SourceKinds, name: &str, width: Option<IntegerWidth>) {
     }
 }
 
-/// Finds the kinds of the expressions of one plan node. The plan's depth bounds the recursion.
-#[derive(Clone, Copy)]
-struct KindLookup<'a> {
-    node: &'a LogicalPlan,
-    tables: &'a Tables,
-    /// The nodes above the subquery that has `node`, innermost last.
-    outer: &'a [LogicalPlan],
-}
-
-/// Applies `correct` to each node of `plan` and of its subqueries, from the leaves up.
-fn correct_nodes(
-    plan: LogicalPlan,
-    tables: &Tables,
-    correct: impl Fn(LogicalPlan, KindLookup<'_>) -> PlanResult<Transformed<LogicalPlan>>,
-) -> PlanResult<LogicalPlan> {
-    let ancestors = RefCell::new(Vec::new());
-    let enter = |node: LogicalPlan| {
-        ancestors.borrow_mut().push(node.clone());
-        Ok(Transformed::no(node))
-    };
-    let leave = |node: LogicalPlan| {
-        let mut ancestors = ancestors.borrow_mut();
-        ancestors.pop();
-        let subquery = ancestors.iter().rposition(|it| matches!(it, LogicalPlan::Subquery(_)));
-        let outer = &ancestors[..subquery.unwrap_or(0)];
-        correct(node.clone(), KindLookup { node: &node, tables, outer })
-    };
-    Ok(plan.transform_down_up_with_subqueries(enter, leave)?.data)
-}
-
-impl KindLookup<'_> {
-    fn of_expression(self, expr: &Expr) -> Option<SourceKind> {
-        let (name, arguments) = match expr {
-            _ if json_objects::returns_json(expr) => return Some(SourceKind::JsonText),
-            Expr::Alias(alias) => return self.of_expression(&alias.expr),
-            Expr::Column(column) => return self.of_input(column),
-            Expr::OuterReferenceColumn(_, column) => return self.of_outer(column),
-            Expr::Case(case) => {
-                let results = case.when_then_expr.iter().map(|(_, result)| &**result);
-                return self.of_alternatives(results.chain(case.else_expr.as_deref()));
-            }
-            Expr::ScalarSubquery(it) => {
-                let outer = &[self.outer, std::slice::from_ref(self.node)].concat();
-                return KindLookup { node: &it.subquery, tables: self.tables, outer }.of_output(0);
-            }
-            Expr::ScalarFunction(call) => (call.name(), &call.args),
-            Expr::AggregateFunction(call) => (call.func.name(), &call.params.args),
-            Expr::WindowFunction(call) => (call.fun.name(), &call.params.args),
-            _ => return None,
-        };
-        match name {
-            "array_agg" | "make_array" => {
-                self.of_alternatives(arguments.iter())?.as_json().and(Some(SourceKind::JsonList))
-            }
-            "array_element" => self.of_expression(arguments.first()?)?.item(),
-            interval_extremes::OF_KEY => Some(SourceKind::Interval),
-            "jsonb_array_elements_list" => Some(SourceKind::JsonList),
-            _ => self.of_expression(arguments.first().filter(|_| TYPE_PRESERVING.contains(&name))?),
-        }
-    }
-
-    /// The kind of the first of `values`. Constants before JSON, such as `NULL`, are JSON too.
-    fn of_alternatives<'e>(self, values: impl Iterator<Item = &'e Expr>) -> Option<SourceKind> {
-        let (index, value) = values.enumerate().find(|(_, it)| it.as_literal().is_none())?;
-        let kind = self.of_expression(value)?;
-        if index == 0 { Some(kind) } else { kind.as_json() }
-    }
-
-    fn of_outer(self, column: &Column) -> Option<SourceKind> {
-        let has_column = |input: &&LogicalPlan| input.schema().has_column(column);
-        let depth = self.outer.iter().rposition(|node| node.inputs().iter().any(has_column))?;
-        Self { node: &self.outer[depth], outer: &self.outer[..depth], ..self }.of_input(column)
-    }
-
-    fn of_input(self, column: &Column) -> Option<SourceKind> {
-        self.node.inputs().into_iter().find_map(|node| {
-            Self { node, ..self }.of_output(node.schema().maybe_index_of_column(column)?)
-        })
-    }
-
-    fn of_output(self, index: usize) -> Option<SourceKind> {
-        let column = Column::from(self.node.schema().iter().nth(index)?);
-        match self.node {
-            LogicalPlan::TableScan(scan) => {
-                // `quotients` follows the widths, which arithmetic changes.
-                let kinds = &self.tables.get(scan.table_name.table())?.source_kinds;
-                kinds.get(&column.name).copied().filter(|it| it.width().is_none())
-            }
-            LogicalPlan::Projection(projection) => self.of_expression(projection.expr.get(index)?),
-            LogicalPlan::Distinct(Distinct::On(on)) => {
-                self.of_expression(on.select_expr.get(index)?)
-            }
-            LogicalPlan::Values(rows) => {
-                self.of_alternatives(rows.values.iter().filter_map(|row| row.get(index)))
-            }
-            LogicalPlan::SubqueryAlias(_) | LogicalPlan::Union(_) => {
-                let inputs = self.node.inputs().into_iter();
-                let mut kinds = inputs.map(|node| Self { node, ..self }.of_output(index));
-                kinds.next()?.or_else(|| kinds.flatten().find_map(SourceKind::as_json))
-            }
-            LogicalPlan::Unnest(unnest) => {
-                let source = *unnest.dependency_indices.get(index)?;
-                let kind = Self { node: &unnest.input, ..self }.of_output(source)?;
-                let is_item = unnest.list_type_columns.iter().any(|(list, _)| *list == source);
-                if is_item { kind.item() } else { Some(kind) }
-            }
-            LogicalPlan::Aggregate(_) | LogicalPlan::Window(_) => {
-                let mut computed = self.node.expressions().into_iter();
-                match computed.find(|it| it.schema_name().to_string() == column.name) {
-                    Some(expr) => self.of_expression(&expr),
-                    None => self.of_input(&column),
-                }
-            }
-            _ => self.of_input(&column),
-        }
-    }
-
-    fn of_outputs(self) -> SourceKinds {
-        let fields = self.node.schema().fields().iter().enumerate();
-        let kinds = fields.filter_map(|(index, field)| {
-            let column_type = ColumnType::of_arrow(field.data_type())?;
-            Some((field.name().clone(), self.of_output(index).filter(|it| it.fits(&column_type))?))
-        });
-        kinds.collect()
-    }
-}
-
 impl Planned {
     /// The kinds of the result's columns, which a view passes on to its readers.
     pub fn source_kinds(&self) -> SourceKinds {
-        let mut kinds =
-            KindLookup { node: &self.plan, tables: &self.tables, outer: &[] }.of_outputs();
-        let widths = quotients::outputs(&self.plan).into_iter().map(SourceKind::Integer);
-        for (field, kind) in self.plan.schema().fields().iter().zip(widths) {
-            if ColumnType::of_arrow(field.data_type()).is_some_and(|it| kind.fits(&it)) {
-                kinds.entry(field.name().clone()).or_insert(kind);
-            } else if is_interval(field.data_type()) {
-                // A scheduled view stores it as text.
-                kinds.insert(field.name().clone(), SourceKind::Interval);
-            }
-        }
-        kinds
+        let kinds =
+            self.plan.schema().fields().iter().zip(&self.types).filter_map(|(field, own)| {
+                let kind = match ColumnType::of_arrow(field.data_type()) {
+                    _ if own.is_union() => SourceKind::JsonText,
+                    Some(stored) => {
+                        let mut kinds =
+                            own.kind.into_iter().chain([SourceKind::Integer(own.width)]);
+                        kinds.find(|it| it.fits(&stored))?
+                    }
+                    // A scheduled view stores an interval as text.
+                    None => is_interval(field.data_type()).then_some(SourceKind::Interval)?,
+                };
+                Some((field.name().clone(), kind))
+            });
+        kinds.collect()
     }
-}
-
-/// Corrects the expressions on such columns, and warns of the differences that remain.
-pub(crate) fn apply(
-    context: &StatementContext,
-    plan: LogicalPlan,
-    tables: &Tables,
-    semantics: Semantics,
-) -> Result<LogicalPlan> {
-    let mut plan = json_columns::embed(plan, tables)?;
-    if semantics == Semantics::V6 {
-        plan = json_columns::correct_operators(plan, tables)?;
-    }
-    if tables.values().flat_map(|it| it.source_kinds.values()).all(|it| it.width().is_some()) {
-        return Ok(plan);
-    }
-
-    let corrected = corrections::apply(plan.clone(), tables, semantics == Semantics::V6)?;
-    warnings::report(context.progress(), &corrected, tables)?;
-    Ok(if semantics >= Semantics::V5 { corrected } else { plan })
 }

@@ -6,8 +6,9 @@ use datafusion::sql::sqlparser::ast;
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::Token;
 
-use crate::types::Column;
-use crate::{ErrorKind, Result, Semantics, SqlError};
+use crate::definitions::View;
+use crate::types::{Column, UTC};
+use crate::{ErrorKind, Result, Semantics, Settings, SqlError};
 use script::Source;
 
 mod catalog_query;
@@ -178,6 +179,8 @@ pub struct Query {
     /// Whether it defines a scheduled view.
     pub(crate) is_scheduled: bool,
     pub(crate) semantics: Semantics,
+    /// The time zone of an incremental view.
+    pub(crate) zone: String,
 }
 
 /// The declaration of a topic's columns.
@@ -237,6 +240,21 @@ impl Query {
         Err(ErrorKind::Syntax.error("expected one query"))
     }
 
+    /// Parses the query of a stored `view`, for evaluation by `semantics` in the view's time zone.
+    pub fn of_view(view: &View, semantics: Semantics) -> Result<Self> {
+        let query = match view.refresh_ms {
+            Some(_) => Self::parse_scheduled(&view.query)?,
+            None => Self::parse_view(&view.query, semantics)?,
+        };
+        Ok(Self { semantics, zone: view.time_zone().to_owned(), ..query })
+    }
+
+    /// The query of a new view, with the rules and the time zone of a session's `settings`.
+    #[must_use]
+    pub fn with_settings(&self, settings: &Settings) -> Self {
+        Self { zone: settings.time_zone().to_owned(), ..self.with_semantics(settings.semantics()) }
+    }
+
     /// Parses the query of a view that runs it like any other query.
     pub fn parse_scheduled(text: &str) -> Result<Self> {
         let query = Self::parse_view(text, Semantics::default())?;
@@ -245,7 +263,7 @@ impl Query {
                 ErrorKind::Unsupported.error("a view cannot use EXPLAIN or the system catalog")
             );
         }
-        Ok(Self { is_view: false, is_scheduled: true, ..query })
+        Ok(Self { is_view: false, is_scheduled: true, semantics: Semantics::V7, ..query })
     }
 
     /// The query of a view as a statement of its own.
@@ -300,6 +318,7 @@ impl Query {
             is_view: false,
             is_scheduled: false,
             semantics: Semantics::default(),
+            zone: UTC.to_owned(),
         })
     }
 }

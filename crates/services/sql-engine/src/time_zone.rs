@@ -61,7 +61,7 @@ impl Planned {
     /// Whether a view of this query has a column of local times. Earlier rules made them instants.
     fn keeps_local_times(&self) -> bool {
         let mut fields = self.plan.schema().fields().iter();
-        self.semantics == Semantics::V6 && fields.any(|it| has_local_time(it.data_type(), &[]))
+        self.semantics >= Semantics::V6 && fields.any(|it| has_local_time(it.data_type(), &[]))
     }
 }
 
@@ -99,11 +99,14 @@ pub fn keep_zones(columns: &mut [Column], query: &Planned) {
         mark_local_times(columns, &[], &|path| Some(has_local_time(&row, path)));
     }
 
+    // As in PostgreSQL, each reader sees an instant in the zone of its own session.
+    let session_zone = query.state.config_options().execution.time_zone.as_deref();
+    let is_chosen = |zone: &&str| query.semantics < Semantics::V6 || Some(*zone) != session_zone;
     for column in columns {
         let Some((_, field)) = query.plan.schema().fields().find(&column.name) else { continue };
         column.zone = match field.data_type() {
             DataType::Timestamp(_, None) if query.keeps_local_times() => Some(NO_ZONE.to_owned()),
-            other => of_type(other).map(str::to_owned),
+            other => of_type(other).filter(is_chosen).map(str::to_owned),
         };
     }
 }

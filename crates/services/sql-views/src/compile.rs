@@ -61,7 +61,7 @@ mod window_functions;
 /// The first word of a layout, with the semantics of such views. Add a
 /// version when the result of an expression, the decoding of the inputs, or the format of the state
 /// or of the repartition topics, changes.
-const VERSIONS: [(&str, Semantics); 10] = [
+const VERSIONS: [(&str, Semantics); 12] = [
     ("v1", Semantics::V1),
     ("v2", Semantics::V2),
     ("v3", Semantics::V3),
@@ -72,6 +72,9 @@ const VERSIONS: [(&str, Semantics); 10] = [
     ("v8", Semantics::V5),
     ("v9", Semantics::V6),
     ("v10", Semantics::V6),
+    // A scheduled view whose layout has no version.
+    ("scheduled", Semantics::V6),
+    ("v11", Semantics::V7),
 ];
 
 /// The version in the layout of `view`, or the newest if it has none or an unknown one.
@@ -97,6 +100,7 @@ pub(crate) fn newest_version(planned: &Planned) -> &'static str {
     let mut declared =
         planned.tables.values().filter(|it| it.is_declared && it.rows != RowSource::View);
     match planned.semantics {
+        Semantics::V7 => "v11",
         Semantics::V6 if declared.any(|it| it.columns.iter().any(Column::has_local_times)) => "v10",
         Semantics::V6 => "v9",
         _ => CORRECTED_VERSION,
@@ -380,7 +384,11 @@ impl<'t> Compiler<'t, '_> {
     }
 
     fn physical(&self, expr: &Expr, schema: &DFSchema) -> Result<Arc<dyn PhysicalExpr>> {
-        Ok(self.state.create_physical_expr(expr.clone(), schema)?)
+        let mut expr = expr.clone();
+        if self.client.semantics >= Semantics::V7 {
+            expr = keld_sql_engine::guard_failures(expr)?;
+        }
+        Ok(self.state.create_physical_expr(expr, schema)?)
     }
 
     fn projection(&self, exprs: &[Expr], schema: &DFSchema) -> Result<Projection> {

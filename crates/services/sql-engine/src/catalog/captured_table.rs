@@ -154,7 +154,7 @@ pub async fn changed_source_column(
         if !fits {
             return Ok(Some(format!("{subject} has changed from {before} to {now}")));
         }
-        if semantics == Semantics::V6
+        if semantics >= Semantics::V6
             && !table.is_declared
             && !table.source_columns.is_empty()
             && let Some(zone) = current.and_then(|it| it.zone)

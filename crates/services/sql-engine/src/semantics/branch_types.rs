@@ -15,11 +15,13 @@ use datafusion::logical_expr::planner::{
     PlannedRelation, RelationPlanner, RelationPlannerContext, RelationPlanning,
 };
 use datafusion::logical_expr::type_coercion::other::get_coerce_type_for_case_expression;
-use datafusion::logical_expr::{Cast, Expr, LogicalPlan, Union};
+use datafusion::logical_expr::{Cast, Expr, LogicalPlan, Projection, Union};
 use datafusion::sql::sqlparser::ast::TableFactor;
 
-use super::quotients::RelationWidths;
-use super::{correct_expressions, sort_aliases, type_of};
+use super::decimals::nearest_double;
+use super::lowering::{self, Rules};
+use super::typed_forms::Relations;
+use super::{Semantics, correct_expressions, sort_aliases, type_of};
 
 /// The field name that distinguishes the casts of this module from those of the query.
 const IMPLICIT: &str = "implicit cast";
@@ -30,13 +32,13 @@ const IMPLICIT: &str = "implicit cast";
 pub(super) struct Planner {
     /// Set while DataFusion offers this planner the relation that it has just handed back.
     is_delegating: AtomicBool,
-    /// Set with `postgres_types`.
-    widths: Option<Arc<RelationWidths>>,
+    semantics: Semantics,
+    relations: Arc<Relations>,
 }
 
 impl Planner {
-    pub(super) fn new(widths: Option<Arc<RelationWidths>>) -> Self {
-        Self { is_delegating: AtomicBool::new(false), widths }
+    pub(super) fn new(semantics: Semantics, relations: Arc<Relations>) -> Self {
+        Self { is_delegating: AtomicBool::new(false), semantics, relations }
     }
 }
 
@@ -51,9 +53,14 @@ impl RelationPlanner for Planner {
         }
 
         self.is_delegating.store(true, Ordering::Relaxed);
-        let plan = widen(sort_aliases::restore(context.plan(relation)?)?)?;
-        if let Some(widths) = &self.widths {
-            widths.record(&plan);
+        let plan = widen(sort_aliases::restore(context.plan(relation)?)?, self.semantics)?;
+        let (_, types) = lowering::walk(plan.clone(), &Rules::for_typing(self.semantics), None)?;
+
+        // Columns with one qualified name get the narrower width, and lowering refuses the quotients
+        // for which that is wrong.
+        let mut known = self.relations.lock();
+        for (column, own) in plan.schema().columns().into_iter().zip(types) {
+            known.entry(column).and_modify(|it| it.width = own.width.min(it.width)).or_insert(own);
         }
         Ok(RelationPlanning::Planned(Box::new(PlannedRelation::new(plan, None))))
     }
@@ -61,7 +68,7 @@ impl RelationPlanner for Planner {
 
 /// Widens every `CASE` and `UNION` in `plan`. A result that may depend on a parameter is left for a
 /// later call, because the parameter's value can have a wider type.
-pub(crate) fn widen(plan: LogicalPlan) -> Result<LogicalPlan> {
+pub(crate) fn widen(plan: LogicalPlan, semantics: Semantics) -> Result<LogicalPlan> {
     let mut has_changed = false;
     let mut has_open_columns = false;
     let widened = plan.transform_up_with_subqueries(|node| {
@@ -72,6 +79,9 @@ pub(crate) fn widen(plan: LogicalPlan) -> Result<LogicalPlan> {
             Ok(widen_case(expr, schema, has_final_type).or_else(|| widen_shift(expr, schema)))
         };
         let node = match node {
+            LogicalPlan::Union(union) if semantics >= Semantics::V7 => {
+                prefer_doubles(union)?.transform_data(widen_union)?.update_data(LogicalPlan::Union)
+            }
             LogicalPlan::Union(union) => widen_union(union)?.update_data(LogicalPlan::Union),
             other => correct_expressions(other, &[case])?,
         };
@@ -88,10 +98,10 @@ pub(crate) fn widen(plan: LogicalPlan) -> Result<LogicalPlan> {
 }
 
 /// Applies [`widen`] to the scalar subqueries in `operand`.
-pub(super) fn widen_subqueries(operand: Expr) -> Result<Expr> {
+pub(super) fn widen_subqueries(operand: Expr, semantics: Semantics) -> Result<Expr> {
     let widened = operand.transform_up(|expr| {
         let Expr::ScalarSubquery(mut scalar) = expr else { return Ok(Transformed::no(expr)) };
-        scalar.subquery = Arc::new(widen(Arc::unwrap_or_clone(scalar.subquery))?);
+        scalar.subquery = Arc::new(widen(Arc::unwrap_or_clone(scalar.subquery), semantics)?);
         Ok(Transformed::yes(Expr::ScalarSubquery(scalar)))
     });
     Ok(widened?.data)
@@ -154,6 +164,34 @@ fn widen_shift(expr: &Expr, schema: &DFSchema) -> Option<Expr> {
 /// Whether this module has added `cast`.
 pub(super) fn is_implicit(cast: &Cast) -> bool {
     cast.field.name() == IMPLICIT
+}
+
+/// Makes a column of decimals and doubles one of doubles. DataFusion would do the reverse.
+fn prefer_doubles(mut union: Union) -> Result<Transformed<Union>> {
+    let has = |index: usize, test: fn(&DataType) -> bool| {
+        union
+            .inputs
+            .iter()
+            .any(|it| it.schema().fields().get(index).is_some_and(|it| test(it.data_type())))
+    };
+    let is_mixed = |index| has(index, DataType::is_floating) && has(index, DataType::is_decimal);
+    let mixed: Vec<bool> = (0..union.schema.fields().len()).map(is_mixed).collect();
+    if !mixed.contains(&true) {
+        return Ok(Transformed::no(union));
+    }
+
+    for input in &mut union.inputs {
+        let columns = input.schema().iter().zip(&mixed).map(|((qualifier, field), is_mixed)| {
+            let column = Expr::from((qualifier, field));
+            match *is_mixed && field.data_type().is_decimal() {
+                true => nearest_double(column).alias_qualified(qualifier.cloned(), field.name()),
+                false => column,
+            }
+        });
+        let doubles = Projection::try_new(columns.collect(), Arc::clone(input))?;
+        *input = Arc::new(LogicalPlan::Projection(doubles));
+    }
+    Ok(Transformed::yes(Union::try_new_with_loose_types(union.inputs)?))
 }
 
 /// Changes only the schema, to which the analyzer casts the branches.

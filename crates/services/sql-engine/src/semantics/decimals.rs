@@ -1,22 +1,27 @@
-//! The decimal arithmetic of `postgres_types`: exact literals, and quotients with 16 places.
+//! The decimal arithmetic of `postgres_types`: quotients with 16 places, and doubles beside decimals.
 
 use std::sync::Arc;
 
+use datafusion::arrow::array::ArrayRef;
+use datafusion::arrow::compute::cast as cast_array;
 use datafusion::arrow::datatypes::{DECIMAL256_MAX_PRECISION, DataType, Field};
 use datafusion::common::DFSchema;
+use datafusion::error::Result;
 use datafusion::logical_expr::planner::RawBinaryExpr;
 use datafusion::logical_expr::{Cast, Expr, cast};
-use datafusion::sql::sqlparser::ast::{self, BinaryOperator, ExactNumberInfo, Value};
+use datafusion::sql::sqlparser::ast::BinaryOperator;
 
-use super::{calls, type_of};
+use super::{Semantics, constant_text, kernel, type_of};
 use crate::types::{PRECISION_MAX, UNSCALED_PLACES};
 
 /// The field name that distinguishes a cast whose scale the statement has not chosen.
 const UNSCALED: &str = "unscaled cast";
 
-const QUOTIENT_SCALE: i8 = 16;
+pub(super) const NEAREST_DOUBLE: &str = "nearest_double";
 
-/// A product with more places is rounded, which leaves 18 digits before the point.
+pub(super) const QUOTIENT_SCALE: i8 = 16;
+
+/// The places of a product whose exact value may not fit, which leave 18 digits before the point.
 const PRODUCT_SCALE_MAX: i8 = 20;
 
 /// DataFusion's `avg` adds four places to those of its argument.
@@ -55,28 +60,35 @@ pub(super) fn digits_of(numeral: &str) -> Option<(u8, i8)> {
         .then_some((precision, i8::try_from(fraction.len()).ok()?))
 }
 
-/// Makes an operand such as `1.19` a decimal. Elsewhere a literal stays a double, because
-/// DataFusion would turn the doubles beside it into decimals, as in `coalesce(x, 0.5)`.
-pub(super) fn make_literal_exact(operand: &mut ast::Expr) {
-    match operand {
-        ast::Expr::Nested(inner) | ast::Expr::UnaryOp { expr: inner, .. } => {
-            make_literal_exact(inner)
+/// Arrow's own cast divides by a power of ten, which can miss the nearest double.
+pub(super) fn nearest_double(decimal: Expr) -> Expr {
+    let compute = |arrays: &[ArrayRef]| -> Result<ArrayRef> {
+        Ok(cast_array(&cast_array(&arrays[0], &DataType::Utf8)?, &DataType::Float64)?)
+    };
+    kernel::call(NEAREST_DOUBLE, compute, vec![decimal], DataType::Float64)
+}
+
+/// Makes the decimals among `values` doubles if another one is. DataFusion would do the reverse. It
+/// would also round text to the places of a literal beside it.
+pub(super) fn prefer_doubles<'e>(values: impl Iterator<Item = &'e mut Expr>, schema: &DFSchema) {
+    let values: Vec<_> = values.map(|it| (type_of(it, schema), it)).collect();
+    let is_literal =
+        |it: &Expr| matches!(it, Expr::Cast(cast) if constant_text(&cast.expr).is_some());
+    let has_only_literals = values.iter().all(|(own, it)| !own.is_decimal() || is_literal(it));
+    if values.iter().any(|(own, _)| own.is_floating() || own.is_string() && has_only_literals) {
+        for (_, value) in values.into_iter().filter(|(own, _)| own.is_decimal()) {
+            *value = nearest_double(std::mem::take(value));
         }
-        ast::Expr::Value(literal) => {
-            if let Value::Number(numeral, _) = &literal.value
-                && let Some((precision, scale @ 1..)) = digits_of(numeral)
-            {
-                let digits = ExactNumberInfo::PrecisionAndScale(precision.into(), scale.into());
-                *operand = calls::cast(calls::text(numeral), ast::DataType::Decimal(digits));
-            }
-        }
-        _ => {}
     }
 }
 
 /// A quotient of decimals, or a product with too many places, computed in 256 bits. The remainder
 /// of a number without a scale has none either.
-pub(super) fn wide_operation(expr: &RawBinaryExpr, schema: &DFSchema) -> Option<Expr> {
+pub(super) fn wide_operation(
+    expr: &RawBinaryExpr,
+    schema: &DFSchema,
+    semantics: Semantics,
+) -> Option<Expr> {
     if !matches!(
         expr.op,
         BinaryOperator::Multiply | BinaryOperator::Divide | BinaryOperator::Modulo
@@ -94,10 +106,17 @@ pub(super) fn wide_operation(expr: &RawBinaryExpr, schema: &DFSchema) -> Option<
             let scale = left.max(QUOTIENT_SCALE);
             (wide(&expr.left, scale) / wide(&expr.right, right), scale)
         }
-        BinaryOperator::Multiply if left + right > PRODUCT_SCALE_MAX => (
-            wide(&expr.left, left) * wide(&expr.right, right),
-            PRODUCT_SCALE_MAX.max(left).max(right),
-        ),
+        BinaryOperator::Multiply if left + right > PRODUCT_SCALE_MAX => {
+            let room = match (&types, semantics >= Semantics::V7) {
+                ([DataType::Decimal128(one, _), DataType::Decimal128(other, _)], true) => {
+                    let excess = (one + other).saturating_sub(PRECISION_MAX);
+                    left + right - excess.cast_signed()
+                }
+                _ => 0,
+            };
+            let scale = PRODUCT_SCALE_MAX.max(left).max(right).max(room);
+            (wide(&expr.left, left) * wide(&expr.right, right), scale)
+        }
         BinaryOperator::Modulo if types.iter().any(may_be_unscaled) => {
             (expr.left.clone() % expr.right.clone(), left.max(right))
         }

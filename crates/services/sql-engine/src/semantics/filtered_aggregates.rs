@@ -6,21 +6,25 @@ use datafusion::error::Result;
 use datafusion::logical_expr::{Expr, when};
 
 pub(super) fn correct(expr: &Expr, _: &DFSchema) -> Result<Option<Expr>> {
-    let Expr::AggregateFunction(call) = expr else { return Ok(None) };
-    let Some(condition) = call.params.filter.as_deref() else { return Ok(None) };
+    let mut guarded = match expr {
+        Expr::AggregateFunction(call) if call.params.filter.is_some() => expr.clone(),
+        Expr::WindowFunction(call) if call.params.filter.is_some() => expr.clone(),
+        _ => return Ok(None),
+    };
+    let (arguments, condition) = match &mut guarded {
+        // An `ORDER BY` may have to repeat the argument exactly.
+        Expr::AggregateFunction(it) if it.params.order_by.is_empty() => {
+            (&mut it.params.args, it.params.filter.as_deref())
+        }
+        Expr::WindowFunction(it) => (&mut it.params.args, it.params.filter.as_deref()),
+        _ => return Ok(None),
+    };
+    let Some(condition) = condition.filter(|it| !it.is_volatile()) else { return Ok(None) };
 
-    // An `ORDER BY` may have to repeat the argument exactly.
-    let can_fail = |argument: &Expr| argument.any_column_refs() && argument.try_as_col().is_none();
-    if condition.is_volatile()
-        || !call.params.order_by.is_empty()
-        || !call.params.args.iter().any(can_fail)
+    for argument in
+        arguments.iter_mut().filter(|it| it.any_column_refs() && it.try_as_col().is_none())
     {
-        return Ok(None);
-    }
-
-    let mut call = call.clone();
-    for argument in call.params.args.iter_mut().filter(|it| can_fail(it)) {
         *argument = when(condition.clone(), argument.clone()).end()?;
     }
-    Ok(Some(Expr::AggregateFunction(call)))
+    Ok(Some(guarded))
 }

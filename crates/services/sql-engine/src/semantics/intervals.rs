@@ -27,7 +27,7 @@ pub(crate) const INTERVAL: DataType = DataType::Interval(IntervalUnit::MonthDayN
 pub(super) const DAY_NANOS: i64 = 86_400_000_000_000;
 pub(super) const MONTH_DAYS: i32 = 30;
 pub(super) const JUSTIFY_HOURS: &str = "justify_hours";
-const PRODUCT: &str = "interval_times";
+pub(super) const PRODUCT: &str = "interval_times";
 
 /// Carries whole days out of the time, after which Arrow's order is that of the lengths.
 pub(crate) static IN_DAYS: LazyLock<ScalarUDF> = LazyLock::new(|| {

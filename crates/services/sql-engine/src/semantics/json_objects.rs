@@ -161,12 +161,6 @@ pub(crate) fn returns_json(expr: &Expr) -> bool {
     }
 }
 
-/// The argument of `expr`, if that is a call of `to_json`.
-pub(crate) fn encoded_value(expr: &Expr) -> Option<&Expr> {
-    let Expr::ScalarFunction(call) = expr else { return None };
-    call.args.first().filter(|_| call.name() == ENCODERS[0])
-}
-
 /// `to_json` of a `value` that is JSON text, or a list of it.
 pub(crate) fn embedded(value: Expr) -> Expr {
     kernel::call(EMBED, |arrays| Ok(Arc::new(embed(&arrays[0])?)), vec![value], DataType::Utf8)

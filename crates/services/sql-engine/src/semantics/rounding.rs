@@ -3,23 +3,21 @@
 //! `price * 1.19` is a double, which can lie just below the half cent that it stands for. The scale
 //! of the exact result follows from the expression, so its digits can be restored where they matter.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
 use datafusion::arrow::array::{ArrayRef, AsArray as _, Float64Array, StringArray};
 use datafusion::arrow::datatypes::{DataType, Float64Type, Int32Type};
-use datafusion::common::{Column, DFSchema, ScalarValue};
+use datafusion::common::ScalarValue;
 use datafusion::error::Result;
 use datafusion::functions::math::expr_fn::round;
 use datafusion::logical_expr::expr::ScalarFunction;
-use datafusion::logical_expr::utils::merge_schema;
-use datafusion::logical_expr::{
-    BinaryExpr, Cast, Expr, LogicalPlan, Operator, TryCast, cast, lit, try_cast,
-};
+use datafusion::logical_expr::{BinaryExpr, Cast, Expr, Operator, TryCast, cast, lit, try_cast};
 
 use super::branch_types::is_implicit;
 use super::decimals::{digits_of, scale_of};
-use super::{convert_compared, integers, kernel, type_of};
+use super::lowering::checked_operands;
+use super::typing::Scope;
+use super::{Semantics, convert_compared, integers, kernel, type_of};
 
 const RESTORE: &str = "restore_digits";
 
@@ -33,18 +31,15 @@ const SHORTENED_MAX: f64 = 1e12;
 const POWER_MAX: i32 = 22;
 
 /// The properties of a number that was computed only from decimals, integers and literals.
-#[derive(Clone, Copy)]
-struct Origin {
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Origin {
     /// The scale of the exact result. A quotient has none.
     scale: Option<i32>,
     has_decimal: bool,
 }
 
-/// Corrects the nodes of one plan, from the leaves up.
-pub(super) struct Rounding {
-    has_postgres_types: bool,
-    columns: HashMap<Column, Origin>,
-}
+/// Corrects the expressions of one plan node, whose operands are already lowered.
+pub(super) struct Rounding<'a>(pub(super) &'a Scope<'a>);
 
 impl Origin {
     const INTEGER: Self = Self { scale: Some(0), has_decimal: false };
@@ -59,54 +54,15 @@ impl Origin {
     }
 }
 
-impl Rounding {
-    pub(super) fn new(has_postgres_types: bool) -> Self {
-        Self { has_postgres_types, columns: HashMap::new() }
+impl Rounding<'_> {
+    fn has_postgres_types(&self) -> bool {
+        self.0.rules.semantics >= Semantics::V6
     }
 
-    /// Corrects the expressions of `node` with `apply`, and notes the origins of the doubles that it computes.
-    pub(super) fn visit<T>(
-        &mut self,
-        node: LogicalPlan,
-        apply: impl FnOnce(&Self, LogicalPlan) -> T,
-    ) -> T {
-        let computed: Vec<Expr> = match &node {
-            LogicalPlan::Projection(_) | LogicalPlan::Aggregate(_) | LogicalPlan::Window(_) => {
-                node.expressions()
-            }
-            LogicalPlan::SubqueryAlias(alias) => {
-                alias.input.schema().columns().into_iter().map(Expr::Column).collect()
-            }
-            // An origin under one of these names belongs to one branch, or to another relation.
-            LogicalPlan::Union(_) | LogicalPlan::RecursiveQuery(_) | LogicalPlan::TableScan(_) => {
-                for column in node.schema().columns() {
-                    self.columns.remove(&column);
-                }
-                Vec::new()
-            }
-            _ => Vec::new(),
-        };
-        let schema = merge_schema(&node.inputs());
-        let outputs: Vec<_> = node.schema().iter().collect();
-        let origins: Vec<(Column, Option<Origin>)> =
-            std::iter::zip(outputs.into_iter().rev(), computed.iter().rev())
-                .filter(|((_, field), _)| field.data_type().is_floating())
-                .map(|(output, expr)| (Column::from(output), self.origin(expr, &schema)))
-                .collect();
-
-        let corrected = apply(self, node);
-        for (column, origin) in origins {
-            match origin {
-                Some(origin) => self.columns.insert(column, origin),
-                None => self.columns.remove(&column),
-            };
-        }
-        corrected
-    }
-
-    fn origin(&self, expr: &Expr, schema: &DFSchema) -> Option<Origin> {
+    pub(super) fn origin(&self, expr: &Expr) -> Option<Origin> {
+        let schema = self.0.schema;
         let widest = |operands: &mut dyn Iterator<Item = &Expr>| {
-            let mut origins = operands.map(|operand| self.origin(operand, schema));
+            let mut origins = operands.map(|operand| self.origin(operand));
             origins.try_fold(Origin::INTEGER, |all, one| Some(all.combine(one?, Operator::Plus)))
         };
         let of_call = |name: &str, arguments: &[Expr]| match name {
@@ -119,11 +75,15 @@ impl Rounding {
         };
 
         let computed = match expr {
-            Expr::Alias(alias) => return self.origin(&alias.expr, schema),
-            Expr::Cast(added) if is_implicit(added) => return self.origin(&added.expr, schema),
-            Expr::Negative(operand) => return self.origin(operand, schema),
+            Expr::Alias(alias) => return self.origin(&alias.expr),
+            Expr::Cast(added) if is_implicit(added) => return self.origin(&added.expr),
+            Expr::Cast(it) if checked_operands(&it.expr).is_some() => {
+                let [left, right] = checked_operands(&it.expr)?;
+                return Some(self.origin(left)?.combine(self.origin(right)?, Operator::Divide));
+            }
+            Expr::Negative(operand) => return self.origin(operand),
             Expr::BinaryExpr(BinaryExpr { left, op, right }) if op.is_numerical_operators() => {
-                let origin = self.origin(left, schema)?.combine(self.origin(right, schema)?, *op);
+                let origin = self.origin(left)?.combine(self.origin(right)?, *op);
                 // A quotient of decimals or integers has the scale of its type.
                 if *op != Operator::Divide || type_of(expr, schema).is_floating() {
                     return Some(origin);
@@ -136,7 +96,7 @@ impl Rounding {
                 Some(Origin { scale, has_decimal: false })
             }
             Expr::Column(column) if type_of(expr, schema).is_floating() => {
-                self.columns.get(column).copied()
+                self.0.column(column).and_then(|it| it.origin)
             }
             Expr::Case(case) => {
                 let results = case.when_then_expr.iter().map(|(_, result)| result);
@@ -155,49 +115,47 @@ impl Rounding {
     }
 
     /// The origin of `expr`, if it is a double whose digits are restored.
-    fn restorable(&self, expr: &Expr, schema: &DFSchema) -> Option<Origin> {
-        let origin =
-            self.origin(expr, schema).filter(|it| it.has_decimal || self.has_postgres_types);
-        origin.filter(|_| type_of(expr, schema) == DataType::Float64)
+    fn restorable(&self, expr: &Expr) -> Option<Origin> {
+        let origin = self.origin(expr).filter(|it| it.has_decimal || self.has_postgres_types());
+        origin.filter(|_| type_of(expr, self.0.schema) == DataType::Float64)
     }
 
-    pub(super) fn correct(&self, expr: &Expr, schema: &DFSchema) -> Result<Option<Expr>> {
+    pub(super) fn correct(&self, expr: &Expr) -> Result<Option<Expr>> {
         Ok(match expr {
             Expr::ScalarFunction(call)
                 if matches!(call.name(), "round" | "trunc" | "floor" | "ceil") =>
             {
-                self.rounded(call, schema)
+                self.rounded(call)
             }
             Expr::ScalarFunction(call)
                 if matches!(call.name(), "coalesce" | "greatest" | "least") =>
             {
-                self.with_exact_arguments(call, &type_of(expr, schema), schema)
+                self.with_exact_arguments(call, &type_of(expr, self.0.schema))
             }
             // Other doubles keep all their digits, as they do in the analyzer's cast.
-            Expr::Cast(added)
-                if is_implicit(added) && self.restorable(&added.expr, schema).is_none() =>
-            {
+            Expr::Cast(added) if is_implicit(added) && self.restorable(&added.expr).is_none() => {
                 None
             }
             Expr::Cast(Cast { expr: operand, field }) => {
                 let wanted = field.data_type();
-                self.cast_operand(operand, wanted, schema).map(|it| cast(it, wanted.clone()))
+                self.cast_operand(operand, wanted).map(|it| cast(it, wanted.clone()))
             }
             Expr::TryCast(TryCast { expr: operand, field }) => {
                 let wanted = field.data_type();
-                self.cast_operand(operand, wanted, schema).map(|it| try_cast(it, wanted.clone()))
+                self.cast_operand(operand, wanted).map(|it| try_cast(it, wanted.clone()))
             }
-            _ => self.compared(expr, schema)?,
+            _ => self.compared(expr)?,
         })
     }
 
-    fn rounded(&self, call: &ScalarFunction, schema: &DFSchema) -> Option<Expr> {
+    fn rounded(&self, call: &ScalarFunction) -> Option<Expr> {
         let (value, places) = call.args.split_first()?;
-        let is_double = || self.has_postgres_types && type_of(value, schema) == DataType::Float64;
-        let scale = match self.restorable(value, schema) {
+        let is_double =
+            || self.has_postgres_types() && type_of(value, self.0.schema) == DataType::Float64;
+        let scale = match self.restorable(value) {
             Some(origin) => origin.scale,
             None if call.name() != "round" || !is_double() => return None,
-            None if places.is_empty() => return integers::rounded(value, schema),
+            None if places.is_empty() => return integers::rounded(value, self.0.schema),
             None => None,
         };
 
@@ -213,20 +171,15 @@ impl Rounding {
     }
 
     /// The analyzer would cast a double argument to a decimal `result` with its binary error.
-    fn with_exact_arguments(
-        &self,
-        call: &ScalarFunction,
-        result: &DataType,
-        schema: &DFSchema,
-    ) -> Option<Expr> {
+    fn with_exact_arguments(&self, call: &ScalarFunction, result: &DataType) -> Option<Expr> {
         if !result.is_decimal() {
             return None;
         }
 
         let mut arguments = call.args.clone();
         for argument in &mut arguments {
-            if self.restorable(argument, schema).is_some()
-                && let Some(digits) = self.cast_operand(argument, result, schema)
+            if self.restorable(argument).is_some()
+                && let Some(digits) = self.cast_operand(argument, result)
             {
                 *argument = cast(digits, result.clone());
             }
@@ -234,20 +187,17 @@ impl Rounding {
         (arguments != call.args).then(|| call.func.call(arguments))
     }
 
-    fn cast_operand(&self, operand: &Expr, wanted: &DataType, schema: &DFSchema) -> Option<Expr> {
+    fn cast_operand(&self, operand: &Expr, wanted: &DataType) -> Option<Expr> {
         let places = i32::from(scale_of(wanted)?);
         if wanted.is_integer() {
-            return Some(round(vec![restored(
-                operand.clone(),
-                self.restorable(operand, schema)?.scale,
-            )]));
+            return Some(round(vec![restored(operand.clone(), self.restorable(operand)?.scale)]));
         }
-        if places < 0 || type_of(operand, schema) != DataType::Float64 {
+        if places < 0 || type_of(operand, self.0.schema) != DataType::Float64 {
             return None;
         }
 
         // Arrow multiplies the double by a power of ten, which is exact only for a short literal.
-        let scale = self.origin(operand, schema).and_then(|origin| origin.scale);
+        let scale = self.origin(operand).and_then(|origin| origin.scale);
         let value = match operand.as_literal() {
             Some(ScalarValue::Float64(Some(value)))
                 if scale.is_some_and(|it| it <= places)
@@ -262,20 +212,24 @@ impl Rounding {
     }
 
     /// DataFusion would compare a decimal with 15 places of a double, which include its binary error.
-    fn compared(&self, expr: &Expr, schema: &DFSchema) -> Result<Option<Expr>> {
-        let exact = convert_compared(expr, schema, |operand, _, all| match operand.as_literal() {
-            Some(ScalarValue::Float64(Some(value))) if all.iter().any(DataType::is_decimal) => {
-                let (precision, scale) = digits_of(&value.to_string())?;
-                Some(cast(lit(value.to_string()), DataType::Decimal128(precision, scale)))
-            }
-            Some(_) => None,
-            None => Some(restored(operand.clone(), self.restorable(operand, schema)?.scale)),
-        })?;
-        let doubles =
-            convert_compared(exact.as_ref().unwrap_or(expr), schema, |operand, own, all| {
+    fn compared(&self, expr: &Expr) -> Result<Option<Expr>> {
+        let exact =
+            convert_compared(expr, self.0.schema, |operand, _, all| match operand.as_literal() {
+                Some(ScalarValue::Float64(Some(value))) if all.iter().any(DataType::is_decimal) => {
+                    let (precision, scale) = digits_of(&value.to_string())?;
+                    Some(cast(lit(value.to_string()), DataType::Decimal128(precision, scale)))
+                }
+                Some(_) => None,
+                None => Some(restored(operand.clone(), self.restorable(operand)?.scale)),
+            })?;
+        let doubles = convert_compared(
+            exact.as_ref().unwrap_or(expr),
+            self.0.schema,
+            |operand, own, all| {
                 let is_mixed = own.is_decimal() && all.iter().any(DataType::is_floating);
                 is_mixed.then(|| cast(cast(operand.clone(), DataType::Utf8), DataType::Float64))
-            })?;
+            },
+        )?;
         Ok(doubles.or(exact))
     }
 }

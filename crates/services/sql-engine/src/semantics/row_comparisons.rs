@@ -5,14 +5,19 @@
 use datafusion::common::DFSchema;
 use datafusion::common::tree_node::{TreeNode as _, TreeNodeRecursion};
 use datafusion::error::Result;
-use datafusion::logical_expr::{Expr, Operator, binary_expr};
+use datafusion::logical_expr::{Expr, LogicalPlan, Operator, binary_expr};
 
+use super::correct_expressions;
 use crate::ErrorKind;
 
 /// The most expression nodes that one comparison copies. Nested copies would grow exponentially.
 const COPIED_NODES_MAX: usize = 50_000;
 
-pub(super) fn correct(expr: &Expr, _schema: &DFSchema) -> Result<Option<Expr>> {
+pub(super) fn expand(plan: LogicalPlan) -> Result<LogicalPlan> {
+    Ok(plan.transform_up_with_subqueries(|node| correct_expressions(node, &[by_field]))?.data)
+}
+
+fn by_field(expr: &Expr, _schema: &DFSchema) -> Result<Option<Expr>> {
     use Operator::{And, Eq, GtEq, LtEq, Or};
     let negate = |test: Expr, is_negated: bool| if is_negated { !test } else { test };
     let test_all = |row: &Expr, test: fn(Expr) -> Expr| {

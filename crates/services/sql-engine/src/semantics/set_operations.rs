@@ -13,7 +13,11 @@ use datafusion::logical_expr::{
     Expr, ExprFunctionExt as _, Join, JoinType, LogicalPlan, LogicalPlanBuilder, col,
 };
 
-pub(super) fn correct(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
+pub(super) fn count_duplicates(plan: LogicalPlan) -> Result<LogicalPlan> {
+    Ok(plan.transform_up_with_subqueries(number_copies)?.data)
+}
+
+fn number_copies(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     let join = match node {
         LogicalPlan::Join(join)
             if matches!(join.join_type, JoinType::LeftSemi | JoinType::LeftAnti)

@@ -11,8 +11,8 @@ use datafusion::sql::sqlparser::ast::{
     visit_expressions,
 };
 
-use super::calls::{call, expressions, take};
-use super::{Semantics, json, json_objects};
+use super::calls::{call, expressions, parts, take};
+use super::{Semantics, json, json_extraction, json_objects};
 
 /// PostgreSQL's names of functions, with DataFusion's.
 const FUNCTIONS: &[(&str, &str)] =
@@ -82,21 +82,30 @@ fn widen_float(data_type: &mut DataType) {
     }
 }
 
-/// Makes `generate_series` return rows, also below casts and arithmetic.
-fn unnest_series(expr: &mut Expr) {
-    use BinaryOperator::{Divide, Minus, Modulo, Multiply, Plus};
+/// Makes `generate_series` return rows, also below casts and arithmetic. From [`Semantics::V7`] on,
+/// so it does in `||` and in the functions that take no list.
+fn unnest_series(expr: &mut Expr, is_v7: bool) {
+    use BinaryOperator::{Divide, Minus, Modulo, Multiply, Plus, StringConcat};
     if matches!(&*expr, Expr::Function(it) if is_named(&it.name, "generate_series")) {
         *expr = call("unnest", [take(expr)]);
         return;
     }
 
     match expr {
-        Expr::Cast { expr: inner, .. } | Expr::Nested(inner) => unnest_series(inner),
-        Expr::BinaryOp { left, op: Plus | Minus | Multiply | Divide | Modulo, right } => {
-            unnest_series(left);
-            unnest_series(right);
+        Expr::Cast { expr: inner, .. } | Expr::Nested(inner) => unnest_series(inner, is_v7),
+        Expr::BinaryOp { left, op, right }
+            if matches!(op, Plus | Minus | Multiply | Divide | Modulo)
+                || is_v7 && *op == StringConcat =>
+        {
+            unnest_series(left, is_v7);
+            unnest_series(right, is_v7);
         }
-        _ => {}
+        other => {
+            let (name, arguments) = parts(other).filter(|_| is_v7).unwrap_or_default();
+            if !["array", "cardinality", "list", "unnest"].iter().any(|it| name.contains(it)) {
+                arguments.into_iter().for_each(|it| unnest_series(it, is_v7));
+            }
+        }
     }
 }
 
@@ -119,10 +128,10 @@ impl VisitorMut for Rewriter {
 
     fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<Infallible> {
         for item in &mut select.projection {
-            if self.semantics == Semantics::V6
+            if self.semantics >= Semantics::V6
                 && let SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } = item
             {
-                unnest_series(expr);
+                unnest_series(expr, self.semantics >= Semantics::V7);
             }
         }
         ControlFlow::Continue(())
@@ -164,14 +173,17 @@ impl VisitorMut for Rewriter {
     fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Infallible> {
         if self.semantics >= Semantics::V5 {
             json_objects::rewrite(expr);
-            let has_postgres_types = self.semantics == Semantics::V6;
+            let has_postgres_types = self.semantics >= Semantics::V6;
             json::rewrite_value_comparison(expr, has_postgres_types, json_objects::is_built);
         }
-        if self.semantics == Semantics::V6 {
+        if self.semantics >= Semantics::V6 {
             json::keep_nulls_and_quotes(expr);
         }
         if self.semantics >= Semantics::V4 {
             json::rewrite_column_comparison(expr);
+        }
+        if self.semantics >= Semantics::V7 {
+            json_extraction::keep_as_text(expr);
         }
         if self.semantics != Semantics::V2 {
             json::rewrite(expr);

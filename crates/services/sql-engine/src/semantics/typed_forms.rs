@@ -3,27 +3,29 @@
 //! DataFusion shows the operands' types only to the planners of operators. So [`mark`] writes each
 //! such form as an operator that no statement can spell, and [`Planner`] replaces it.
 
+use std::collections::HashMap;
 use std::convert::Infallible;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::DataType;
-use datafusion::common::DFSchema;
+use datafusion::common::{Column, DFSchema};
 use datafusion::error::Result;
 use datafusion::logical_expr::planner::{ExprPlanner, PlannerResult, RawBinaryExpr};
 use datafusion::logical_expr::{Expr, cast, lit};
 use datafusion::sql::sqlparser::ast::{self, BinaryOperator, CastKind, ExactNumberInfo, Value};
+use parking_lot::Mutex;
 
 use super::calls::{self, call, take};
 use super::decimals::{self, AVERAGED_SCALE, scale_of};
-use super::local_times;
-use super::quotients::RelationWidths;
+use super::lowering::Rules;
+use super::typing::{PgType, Scope};
 use super::{
-    branch_types, constant_text, epochs, intervals, json_objects, lists, mode, sort_aliases,
-    text_casts, type_of,
+    Semantics, branch_types, constant_text, epochs, intervals, json_objects, lists, literals,
+    local_times, mode, sort_aliases, type_of,
 };
 use crate::types::{LOCAL_TIME, PRECISION_MAX, UNSCALED_PLACES, UTC};
-use crate::{ErrorKind, time_zone};
+use crate::{ErrorKind, IntegerWidth, time_zone};
 
 const AGE: &str = "age";
 const AT_ZONE: &str = "at time zone";
@@ -32,28 +34,40 @@ const CASE: &str = "case";
 const EPOCH: &str = "epoch";
 const INSTANT_OF_DATE: &str = "instant of date";
 const JSON: &str = "json";
+const MEAN: &str = "mean";
 const MODE: &str = "mode";
 const NUMERIC: &str = "numeric";
 const TEXT_OF_NESTED: &str = "text of nested";
 const TO_JSON: &str = "to json";
+const UNIFIED: &str = "unified";
+
+/// The columns of the relations in one statement. The planner of an operator sees only a schema.
+pub(super) type Relations = Mutex<HashMap<Column, PgType>>;
 
 #[derive(Debug)]
 pub(super) struct Planner {
     /// The type of a timestamp in the session's time zone.
     pub(super) timestamp: DataType,
-    pub(super) has_postgres_types: bool,
-    pub(super) widths: Arc<RelationWidths>,
+    pub(super) semantics: Semantics,
+    pub(super) relations: Arc<Relations>,
 }
 
-/// Must be the last change of the syntax, because the result cannot be printed and parsed again.
-pub(crate) fn mark(statement: &mut ast::Statement, has_postgres_types: bool) {
+/// The result cannot be printed and parsed again.
+pub(crate) fn mark(statement: &mut ast::Statement, semantics: Semantics) {
+    let (has_postgres_types, is_v7) = (semantics >= Semantics::V6, semantics >= Semantics::V7);
+    if is_v7 {
+        literals::make_all_exact(statement);
+    }
     if has_postgres_types {
-        text_casts::keep_literal_places(statement);
+        literals::keep_literal_places(statement);
         sort_aliases::mark(statement);
     }
 
     let ControlFlow::<Infallible>::Continue(()) = ast::visit_expressions_mut(statement, |expr| {
         lists::sign_subscripts(expr);
+        if is_v7 {
+            lists::without_negative_bounds(expr);
+        }
         if let ast::Expr::Cast {
             data_type: it @ (ast::DataType::JSON | ast::DataType::JSONB),
             ..
@@ -66,7 +80,7 @@ pub(crate) fn mark(statement: &mut ast::Statement, has_postgres_types: bool) {
         } else if let Some(marked) = added_function(expr) {
             *expr = marked;
         } else if has_postgres_types {
-            mark_postgres_type(expr);
+            mark_postgres_type(expr, is_v7);
         }
         ControlFlow::Continue(())
     });
@@ -111,20 +125,18 @@ fn added_function(expr: &mut ast::Expr) -> Option<ast::Expr> {
     })
 }
 
-fn mark_postgres_type(expr: &mut ast::Expr) {
+fn mark_postgres_type(expr: &mut ast::Expr, is_v7: bool) {
     use BinaryOperator::{Divide, Minus, Modulo, Multiply, Plus};
     use ast::DataType::{Decimal, Numeric};
 
-    // A parameter would get the few digits of the literal beside it.
-    let is_parameter = |it: &ast::Expr| matches!(it, ast::Expr::Value(it) if matches!(it.value, Value::Placeholder(_)));
     let marked = match expr {
         ast::Expr::BinaryOp {
             left,
             op: op @ (Plus | Minus | Multiply | Divide | Modulo),
             right,
-        } if !is_parameter(left) && !is_parameter(right) => {
-            decimals::make_literal_exact(left);
-            decimals::make_literal_exact(right);
+        } if !literals::is_parameter(left) && !literals::is_parameter(right) => {
+            literals::make_literal_exact(left);
+            literals::make_literal_exact(right);
             if *op == Divide {
                 cast_date_parts(left);
                 cast_date_parts(right);
@@ -137,7 +149,7 @@ fn mark_postgres_type(expr: &mut ast::Expr) {
             data_type: Numeric(ExactNumberInfo::None) | Decimal(ExactNumberInfo::None),
             ..
         } => {
-            decimals::make_literal_exact(operand);
+            literals::make_literal_exact(operand);
             Some(unary(NUMERIC, operand))
         }
         ast::Expr::AtTimeZone { timestamp, time_zone } => {
@@ -149,12 +161,18 @@ fn mark_postgres_type(expr: &mut ast::Expr) {
         {
             Some(unary(EPOCH, time))
         }
-        ast::Expr::Extract { field, expr: time, .. } => with_fraction(&field.to_string(), time),
+        ast::Expr::Extract { field, expr: time, .. } => {
+            with_fraction(&field.to_string(), time, is_v7)
+        }
+        _ if is_v7 && has_common_type(expr) => Some(unary(UNIFIED, expr)),
         _ => calls::parts(expr).and_then(|(name, mut arguments)| {
             match (name.as_str(), &mut arguments[..]) {
+                ("avg", [value]) if is_v7 => **value = unary(MEAN, value),
                 ("avg" | "median", [value]) => **value = unary(AVERAGED, value),
                 ("date_trunc", [_, time]) => **time = unary(INSTANT_OF_DATE, time),
-                ("date_part", [field, time]) => return with_fraction(&field.to_string(), time),
+                ("date_part", [field, time]) => {
+                    return with_fraction(&field.to_string(), time, false);
+                }
                 _ => {}
             }
             None
@@ -162,6 +180,15 @@ fn mark_postgres_type(expr: &mut ast::Expr) {
     };
     if let Some(marked) = marked {
         *expr = marked;
+    }
+}
+
+/// Whether DataFusion converts the operands of `expr` to one type.
+fn has_common_type(expr: &ast::Expr) -> bool {
+    const NAMES: [&str; 6] = ["coalesce", "greatest", "ifnull", "least", "nullif", "nvl"];
+    match expr {
+        ast::Expr::Function(it) => NAMES.contains(&it.name.to_string().to_lowercase().as_str()),
+        other => matches!(other, ast::Expr::Array(_)),
     }
 }
 
@@ -183,18 +210,18 @@ fn cast_date_parts(operand: &mut ast::Expr) {
 }
 
 /// The seconds or the milliseconds of `time`, whose fraction DataFusion would drop.
-fn with_fraction(field: &str, time: &mut ast::Expr) -> Option<ast::Expr> {
-    let unit = match field.trim_matches('\'').to_lowercase().trim_end_matches('s') {
-        "second" => "1e6",
-        "millisecond" => "1e3",
+fn with_fraction(field: &str, time: &mut ast::Expr, is_exact: bool) -> Option<ast::Expr> {
+    let (divisor, factor) = match field.trim_matches('\'').to_lowercase().trim_end_matches('s') {
+        "second" => ("1e6", "0.000001"),
+        "millisecond" => ("1e3", "0.001"),
         _ => return None,
     };
     let micros = call("date_part", [calls::text("microsecond"), take(time)]);
-    Some(operation(
-        micros,
-        BinaryOperator::Divide,
-        ast::Expr::value(Value::Number(unit.to_owned(), false)),
-    ))
+    let divisor = ast::Expr::value(Value::Number(divisor.to_owned(), false));
+    Some(match literals::decimal(factor).filter(|_| is_exact) {
+        Some(factor) => operation(micros, BinaryOperator::Multiply, factor),
+        None => operation(micros, BinaryOperator::Divide, divisor),
+    })
 }
 
 impl Planner {
@@ -205,7 +232,19 @@ impl Planner {
         right: &Expr,
         schema: &DFSchema,
     ) -> Result<Option<Expr>> {
-        let (own, left, right) = (type_of(left, schema), left.clone(), right.clone());
+        let (own, mut left, right) = (type_of(left, schema), left.clone(), right.clone());
+        match (form, &mut left) {
+            (UNIFIED, Expr::ScalarFunction(call)) => {
+                decimals::prefer_doubles(call.args.iter_mut(), schema);
+            }
+            (CASE, Expr::Case(case)) if self.semantics >= Semantics::V7 => {
+                let results = case.when_then_expr.iter_mut().map(|(_, result)| result);
+                let results = results.chain(&mut case.else_expr).map(|it| &mut **it);
+                decimals::prefer_doubles(results, schema);
+            }
+            _ => {}
+        }
+
         let decimal = |scale| DataType::Decimal128(PRECISION_MAX, scale);
         Ok(Some(match (form, &own) {
             (AGE | AT_ZONE, _) if own.is_numeric() || type_of(&right, schema).is_numeric() => {
@@ -221,7 +260,8 @@ impl Planner {
             (AT_ZONE, _) => {
                 local_times::local_time(cast(left, self.timestamp.clone()), checked_zone(right)?)
             }
-            (AVERAGED, DataType::Decimal128(_, ..AVERAGED_SCALE)) => {
+            (MEAN, _) if own.is_integer() => cast(left, decimal(AVERAGED_SCALE)),
+            (AVERAGED | MEAN, DataType::Decimal128(_, ..AVERAGED_SCALE)) => {
                 cast(left, decimal(AVERAGED_SCALE))
             }
             (CASE, _) => branch_types::widen_case(&left, schema, |_| true)
@@ -231,7 +271,7 @@ impl Planner {
             (INSTANT_OF_DATE, DataType::Date32) => cast(left, self.timestamp.clone()),
             // The catalog lists these columns as `text`, and clients receive them as JSON.
             (TEXT_OF_NESTED, _) if is_sent_as_json(&own) => json_objects::to_json(left, &own),
-            (AVERAGED | INSTANT_OF_DATE | TEXT_OF_NESTED, _) => left,
+            (AVERAGED | INSTANT_OF_DATE | MEAN | TEXT_OF_NESTED | UNIFIED, _) => left,
             (sort_aliases::FORM, _) => sort_aliases::choose(left, right, schema),
             (JSON, _) => json_objects::mark_cast(left),
             (MODE, DataType::List(item)) => mode::most_frequent(left, right, item.data_type()),
@@ -241,6 +281,28 @@ impl Planner {
             (MODE, _) => cast(left, DataType::Null),
             _ => return Ok(None),
         }))
+    }
+
+    /// Casts the integers of `quotient` to decimals if one is a `numeric` in PostgreSQL, as the results
+    /// of `extract` and of the `sum` of `bigint`s are.
+    fn keep_fraction(&self, quotient: &mut RawBinaryExpr, schema: &DFSchema) -> Result<()> {
+        let is_parameter = |it: &Expr| matches!(it, Expr::Placeholder(_));
+        let operands = [&quotient.right, &quotient.left];
+        if !operands.into_iter().all(|it| is_parameter(it) || type_of(it, schema).is_integer()) {
+            return Ok(());
+        }
+
+        let columns = self.relations.lock();
+        let rules = Rules::for_typing(self.semantics);
+        let scope = Scope { rules: &rules, schema, columns: &columns, outer: None };
+        let width = scope.typed(operands[0])?.own.width.max(scope.typed(operands[1])?.own.width);
+        if width == IntegerWidth::Numeric {
+            for operand in [&mut quotient.left, &mut quotient.right] {
+                let scale = if is_parameter(&*operand) { UNSCALED_PLACES } else { 0 };
+                *operand = decimals::unscaled(operand.clone(), scale);
+            }
+        }
+        Ok(())
     }
 
     /// The sum of a date and an interval is a local time, which no clock change moves.
@@ -262,7 +324,7 @@ impl Planner {
         } else {
             midnight - interval.clone()
         };
-        if self.has_postgres_types {
+        if self.semantics >= Semantics::V6 {
             return Some(sum);
         }
         let has_zone = time_zone::of_type(&self.timestamp).is_some();
@@ -290,18 +352,20 @@ impl ExprPlanner for Planner {
         schema: &DFSchema,
     ) -> Result<PlannerResult<RawBinaryExpr>> {
         use BinaryOperator::{Custom, Divide, Multiply};
-        if self.has_postgres_types && matches!(expr.op, Custom(_) | Divide | Multiply) {
-            expr.left = branch_types::widen_subqueries(expr.left)?;
-            expr.right = branch_types::widen_subqueries(expr.right)?;
+        if self.semantics >= Semantics::V6 && matches!(expr.op, Custom(_) | Divide | Multiply) {
+            expr.left = branch_types::widen_subqueries(expr.left, self.semantics)?;
+            expr.right = branch_types::widen_subqueries(expr.right, self.semantics)?;
             if expr.op == Divide {
-                self.widths.keep_fraction(&mut expr, schema);
+                self.keep_fraction(&mut expr, schema)?;
             }
         }
 
         let planned = match &expr.op {
             Custom(form) => self.plan_form(form, &expr.left, &expr.right, schema)?,
             BinaryOperator::Plus | BinaryOperator::Minus => self.date_sum(&expr, schema),
-            _ if self.has_postgres_types => decimals::wide_operation(&expr, schema),
+            _ if self.semantics >= Semantics::V6 => {
+                decimals::wide_operation(&expr, schema, self.semantics)
+            }
             _ => None,
         };
         Ok(planned.map_or(PlannerResult::Original(expr), PlannerResult::Planned))

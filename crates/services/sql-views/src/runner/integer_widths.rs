@@ -38,7 +38,7 @@ pub(super) async fn change(runner: &Runner, view: &View) -> Result<Option<String
     }
 
     let mut session = runner.engine.session(runner.client.clone(), "", Settings::default())?;
-    let query = Query::parse_view(&view.query, Semantics::V6)?;
+    let query = Query::of_view(view, wanted_semantics(view))?;
     let old = session.plan(&context, &query, &view.tables).await?;
     let new = session.plan(&context, &query, &tables).await?;
     let cause = format!(
@@ -62,7 +62,7 @@ pub(super) async fn await_change(runner: &Runner, view: &View) -> String {
 }
 
 fn may_change(view: &View) -> bool {
-    wanted_semantics(view) == Semantics::V6
+    wanted_semantics(view) >= Semantics::V6
         && view.query.contains('/')
         && view.tables.values().any(|table| !table.source_columns.is_empty())
 }

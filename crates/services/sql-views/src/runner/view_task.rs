@@ -334,7 +334,7 @@ impl ViewTask {
             "",
             SessionSettings::default(),
         )?;
-        let query = Query::parse_view(&self.view.query, version(&self.view).1)?;
+        let query = Query::of_view(&self.view, version(&self.view).1)?;
         let planned = session.plan(context, &query, &tables).await?;
         // The ACL checks cover only the inputs that the definition lists.
         let is_limited = self.owners.iter().any(|owner| !owner.is_admin);

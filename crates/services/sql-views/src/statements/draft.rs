@@ -3,9 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use datafusion::common::tree_node::{TreeNode as _, TreeNodeRecursion};
-use datafusion::logical_expr::utils::merge_schema;
-use datafusion::logical_expr::{Expr, ExprSchemable as _, LogicalPlan};
 use keld_client::{Client, Offset, Producer, ProducerRecord, SharedLog, TopicName};
 use keld_sql_engine::definitions::{OutputFormat, OutputSchema, View};
 use keld_sql_engine::statement::{CreateView, Query, TOLERANCE_OPTIONS};
@@ -41,7 +38,6 @@ pub(super) struct Draft {
     /// Whether a server replaces the view unasked, to correct its rules.
     pub(super) is_correction: bool,
     has_windows: bool,
-    has_times: bool,
 }
 
 /// A new application ID for the view `name`.
@@ -57,16 +53,16 @@ impl Draft {
         create: &CreateView,
         application: String,
     ) -> Result<Self> {
-        let (name, options) = (&create.name.text, &create.options);
-        let mut draft =
-            match Box::pin(Self::of_statement(session, context, create, application)).await {
-                Err(error)
-                    if error.kind == ErrorKind::Unsupported && !options.contains_key("refresh") =>
-                {
-                    return Err(with_scheduled_alternative(session, context, create, error).await);
-                }
-                draft => draft?,
-            };
+        let options = &create.options;
+        let draft = match Box::pin(Self::of_statement(session, context, create, application)).await
+        {
+            Err(error)
+                if error.kind == ErrorKind::Unsupported && !options.contains_key("refresh") =>
+            {
+                return Err(with_scheduled_alternative(session, context, create, error).await);
+            }
+            draft => draft?,
+        };
 
         let is_for_windows = |option: &&String| {
             !["partitions", "numbers", "format"].contains(&option.as_str())
@@ -82,11 +78,6 @@ impl Draft {
                 "the option {option} has no effect on a stream that does not aggregate windows"
             )));
         }
-        if draft.has_times && session.settings.time_zone() != UTC {
-            draft.notices.push(format!(
-                "{name} is evaluated in UTC, not in the session's time zone: use AT TIME ZONE"
-            ));
-        }
         Ok(draft)
     }
 
@@ -99,12 +90,15 @@ impl Draft {
         let refresh_ms = scheduled_query::period_ms(&create.options)?;
         let mut settings = BTreeMap::new();
         let mut context = Arc::clone(context);
-        let mut query = create.query.with_semantics(session.settings.semantics());
+        let mut query = create.query.with_settings(&session.settings);
+        if session.settings.time_zone() != UTC {
+            settings.insert("timezone".to_owned(), session.settings.time_zone().to_owned());
+        }
         if refresh_ms.is_some() {
-            settings = scheduled_query::stored_settings(&session.settings)?;
+            settings.extend(scheduled_query::stored_settings(&session.settings)?);
             tolerance::copy_to_settings(&create.options, &mut settings);
             context = scheduled_query::query_context(&context, &settings)?;
-            query = Query::parse_scheduled(&query.text)?;
+            query = Query::parse_scheduled(&query.text)?.with_settings(&session.settings);
         }
 
         let mut planned = session.plan(&context, &query, &Tables::new()).await?;
@@ -164,17 +158,17 @@ impl Draft {
             may_change_columns: false,
             is_correction: false,
             has_windows: false,
-            has_times: has_times(&planned.plan),
         };
         if draft.view.refresh_ms.is_some() {
             super::warn_about_views(context, &planned.tables).await;
+            draft.view.layout =
+                format!("{}; {}", newest_version(&planned), scheduled_query::LAYOUT);
             let memory = session.memory("REFRESH");
             let (columns, rows) =
                 scheduled_query::compute(session, context, &draft.view, &mut planned, &memory)
                     .await?;
             draft.view.tables = planned.tables;
             (draft.columns, draft.initial) = (columns, rows);
-            draft.view.layout = scheduled_query::LAYOUT.to_owned();
             draft.notices = context.progress().notices();
             draft.view.first_defects = context.progress().defects();
         } else {
@@ -247,20 +241,6 @@ impl Draft {
         }
         Ok(())
     }
-}
-
-/// Whether an expression of `plan` is a date, a time or an interval.
-fn has_times(plan: &LogicalPlan) -> bool {
-    let mut found = false;
-    let visited = plan.apply_with_subqueries(|node| {
-        let schema = merge_schema(&node.inputs());
-        let is_time = |expr: &Expr| expr.get_type(&schema).is_ok_and(|it| it.is_temporal());
-        node.apply_expressions(|root| {
-            found |= root.exists(|it| Ok(is_time(it)))?;
-            Ok(TreeNodeRecursion::Continue)
-        })
-    });
-    found || visited.is_err()
 }
 
 /// Adds the statement that works to `error`, if the query is valid as an ordinary one.

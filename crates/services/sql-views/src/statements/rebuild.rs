@@ -117,10 +117,7 @@ pub(super) async fn replan(
         tables.insert(key.clone(), table);
     }
 
-    let query = match view.refresh_ms {
-        Some(_) => Query::parse_scheduled(&view.query)?,
-        None => Query::parse_view(&view.query, wanted_semantics(view))?,
-    };
+    let query = Query::of_view(view, wanted_semantics(view))?;
     let planned = match session.plan(context, &query, &tables).await {
         // The list of valid fields must have the new name of a renamed column.
         Err(error) if error.kind == ErrorKind::Invalid && !is_asked => {
@@ -197,7 +194,7 @@ pub(super) async fn draft(
     }
     let mut planned = replan(session, &context, (name.as_str(), view), how).await?;
     if view.refresh_ms.is_none() {
-        let query = Query::parse_view(&view.query, wanted_semantics(view))?;
+        let query = Query::of_view(view, wanted_semantics(view))?;
         planned = widening::plan_exactly(session, &context, &query, planned).await?;
     }
     let mut next = View {

@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use keld_sql_engine::definitions::View;
-use keld_sql_engine::statement::CreateView;
+use keld_sql_engine::statement::{CreateView, Query};
 use keld_sql_engine::types::Column;
 use keld_sql_engine::{
-    ErrorKind, Result, Session, Settings, SqlError, StatementContext, lost_rows,
+    ErrorKind, Result, Semantics, Session, SqlError, StatementContext, lost_rows,
 };
 
 use super::complete_inputs::incomplete_input;
@@ -19,6 +19,7 @@ use super::stored::Stored;
 use super::topic_configs::is_topic_config;
 use super::wait::await_report;
 use super::{drop_permissions, scheduled_query};
+use crate::compile::{is_same_plan, wanted_semantics};
 use crate::{claim, lineage};
 
 pub(super) mod materialized;
@@ -50,10 +51,14 @@ pub(super) async fn replace(
         false => view.application.clone(),
     };
     // Readers and a stream's state depend on the view's types, unless the statement frees its columns.
-    let mut planner = session.with_settings(match create.may_change_columns {
-        true => session.settings.clone(),
-        false => session.settings.with_default_types(&type_settings(view)?),
-    });
+    let mut stored = scheduled_query::session_settings(&view.settings)?;
+    if create.may_change_columns {
+        stored.set("postgres_types", None)?;
+        stored.set("source_types", None)?;
+    } else {
+        stored.semantics = Some(Box::pin(kept_semantics(session, context, view)).await?);
+    }
+    let mut planner = session.with_settings(session.settings.with_default_types(&stored));
     let mut draft = Draft::new(&mut planner, context, create, application.clone()).await?;
     if view.lateness_ms == 0
         && draft.view.lateness_ms > 0
@@ -144,11 +149,29 @@ impl Stored {
     }
 }
 
-/// The settings that have given `view` its types, as far as it has stored them.
-fn type_settings(view: &View) -> Result<Settings> {
-    let mut settings = scheduled_query::session_settings(&view.settings)?;
-    settings.set("postgres_types", Some(if has_postgres_types(view) { "on" } else { "off" }))?;
-    Ok(settings)
+/// The newest rules under which the query of `view` keeps its types, and a stream its state.
+async fn kept_semantics(
+    session: &mut Session,
+    context: &Arc<StatementContext>,
+    view: &View,
+) -> Result<Semantics> {
+    match wanted_semantics(view) {
+        _ if !has_postgres_types(view) => return Ok(Semantics::V5),
+        Semantics::V6 => {}
+        newest => return Ok(newest),
+    }
+
+    let context = &scheduled_query::query_context(context, &view.settings)?;
+    let query = Query::of_view(view, Semantics::V6)?;
+    let old = session.plan(context, &query, &view.tables).await;
+    let new = session.plan(context, &query.with_semantics(Semantics::V7), &view.tables).await;
+    let is_same = old.ok().zip(new.ok()).is_some_and(|(old, new)| {
+        match view.is_materialized || view.repartition_topics.is_empty() {
+            true => old.plan.schema().has_equivalent_names_and_types(new.plan.schema()).is_ok(),
+            false => is_same_plan(&old, &new),
+        }
+    });
+    Ok(if is_same { Semantics::V7 } else { Semantics::V6 })
 }
 
 async fn check_no_cycle(context: &StatementContext, name: &str, view: &View) -> Result<()> {

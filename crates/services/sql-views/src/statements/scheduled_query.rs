@@ -24,7 +24,7 @@ use crate::changes::{Changes, Origin, RowCodec, batch_of, schema_of};
 use crate::compile::{OutputRecord, Sink};
 use crate::{row_fields, source_pipes};
 
-/// The layout of every such view, which has no state.
+/// Follows the version in the layout of such a view, which has no state.
 pub(super) const LAYOUT: &str = "scheduled";
 
 const PERIOD_MS_MIN: i64 = 1000;
@@ -88,7 +88,7 @@ pub(super) async fn compute(
     row_fields::check_refresh(context, view, planned).await?;
     report_stopped_sources(context, &planned.tables).await?;
 
-    let query = Query::parse_scheduled(&view.query)?;
+    let query = Query::of_view(view, planned.semantics)?;
     let mut result = Box::pin(session.start(context, &query, planned, None)).await?;
     let schema = storable(&schema_of(planned.plan.schema()));
     let sink = Sink::new(&schema, view)?;

@@ -32,10 +32,16 @@ pub async fn show_create(context: &Arc<StatementContext>, name: &Name) -> Result
                 }
             }
             let is_on = has_postgres_types(view);
-            if is_on != (context.settings().semantics() == Semantics::V6) {
+            if is_on != (context.settings().semantics() >= Semantics::V6) {
                 let value = if is_on { "on" } else { "off" };
                 context.progress().notice(format!(
                     "for the same results as {name}, run SET postgres_types = {value} before this statement"
+                ));
+            }
+            if view.time_zone() != context.settings().time_zone() {
+                let zone = view.settings.get("timezone").map_or("UTC", String::as_str);
+                context.progress().notice(format!(
+                    "for the same results as {name}, run SET timezone = '{zone}' before this statement"
                 ));
             }
             let options =
@@ -57,7 +63,7 @@ pub async fn show_create(context: &Arc<StatementContext>, name: &Name) -> Result
 pub(super) fn has_postgres_types(view: &View) -> bool {
     match view.refresh_ms {
         Some(_) => view.settings.get("postgres_types").is_some_and(|it| it == "on"),
-        None => wanted_semantics(view) == Semantics::V6,
+        None => wanted_semantics(view) >= Semantics::V6,
     }
 }
 

@@ -32,7 +32,7 @@ pub(super) async fn widen(
         type_nulls(&mut Arc::make_mut(old).columns, &new.columns);
     }
 
-    let query = Query::parse_view(&view.query, version(view).1)?;
+    let query = Query::of_view(view, version(view).1)?;
     let old = session.plan(context, &query, &before).await?;
     let typed = session.plan(context, &query, &without_nulls).await?;
     let new = session.plan(context, &query, &view.tables).await?;

@@ -4,6 +4,7 @@
 mod column_types;
 mod key_lookups;
 mod late_records;
+mod operators;
 mod streams_reader;
 mod view_boundaries;
 mod view_failures;

@@ -63,7 +63,7 @@ async fn check_state(
     draft: &Draft,
 ) -> Result<()> {
     let Stored { name, view, .. } = current;
-    let query = Query::parse_view(&view.query, version(view).1)?;
+    let query = Query::of_view(view, version(view).1)?;
     let planned = session.plan(context, &query, &view.tables).await?;
     let Compiled { state_expressions, .. } = compile(&planned, view, name, context)?;
 
@@ -71,6 +71,11 @@ async fn check_state(
     // Later rules differ only in the expressions, which are compared below.
     if version(view).1 < keld_sql_engine::Semantics::V4 {
         return Err(refusal(name, "its state follows the evaluation rules of an earlier version"));
+    }
+    if view.time_zone() != next.time_zone() {
+        let zone = view.settings.get("timezone").map_or("UTC", String::as_str);
+        let cause = format!("a stream with state must keep its time zone, {zone}");
+        return Err(refusal(name, &cause).with_hint(format!("run SET timezone = '{zone}' first")));
     }
     if view.layout.strip_prefix(version(view).0) != next.layout.strip_prefix(version(next).0)
         || state_expressions != draft.state_expressions
