@@ -12,7 +12,7 @@ use keld_schemas::TypesHeader;
 use super::range_reader::size;
 use super::removals::Removals;
 use super::snapshot_end::{self, SourceBoundary};
-use super::{RangeReader, Scan, TrackedReader};
+use super::{Key, RangeReader, Scan, TrackedReader};
 use crate::change_events::is_replaced;
 use crate::decode::RecordDecoder;
 use crate::table::{NO_KEY, TableSpec};
