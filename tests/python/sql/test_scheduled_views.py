@@ -88,8 +88,9 @@ class ScheduledViews(ViewTest):
         for rows in [self.sql(query), self.sql(f"{query} having max(took) > '5 days'"), self.current("extremes")]:
             self.assertEqual(rows, [("4 days", "37 days")])
         self.assertEqual(self.sql("select max(took) over () from durations"), [("37 days",)] * 3)
-        self.assertNotIn("compared as text", warnings(query))
-        self.assertIn("compared as text", warnings("select rank() over (order by took) from durations"))
+        ranks = "select took, rank() over (order by took) as place from durations order by place"
+        self.assertEqual(self.sql(ranks), [("4 days", 1), ("9 days", 2), ("37 days", 3)])
+        self.assertIn("ordered as text", warnings(f"set postgres_types = off; {ranks}"))
 
     def test_show_create_repeats_a_declaration(self):
         create("typed")
