@@ -250,7 +250,9 @@ class Access(unittest.TestCase):
                 relay = self.enterContext(Relay(port))
                 self.addCleanup(relay.shutdown)
                 port = relay.server_address[1]
-            return self.enterContext(server.connect(user="bob", password="bob-secret", port=port))
+            # This user may not read the definitions.
+            login = {"user": "bob", "password": "bob-secret", "options": "-c definitions=off"}
+            return self.enterContext(server.connect(**login, port=port))
 
         def read(session):
             return session.execute("select n from guarded").fetchall()
