@@ -133,15 +133,15 @@ class Access(unittest.TestCase):
                 server.connect(user=user, password=password)
         service = self.enterContext(server.connect(user="service", password="service-secret"))
         anna = self.enterContext(server.connect(password="anna-secret"))
+        notices = []
+        anna.add_notice_handler(lambda notice: notices.append(notice.message_primary))
 
         def assert_denied(statement):
             with self.assertRaises(psycopg.errors.InsufficientPrivilege, msg=statement):
                 anna.execute(statement)
 
-        with self.assertRaisesRegex(psycopg.errors.InsufficientPrivilege, "you lack Read on topic _keld_sql"):
-            anna.execute("select n from open")
-        anna.execute("set definitions = off")
         self.assertEqual(anna.execute("select n from open").fetchall(), [(1,)])
+        self.assertIn("you lack Read on topic _keld_sql", notices[0])
         listed = "select table_name from information_schema.tables where table_schema = 'public' order by 1"
         self.assertEqual(anna.execute(listed).fetchall(), [("listed",), ("open",)])
         jdbc_privileges = """SELECT c.relname,r.rolname,c.relacl FROM pg_catalog.pg_namespace n,
@@ -168,7 +168,6 @@ class Access(unittest.TestCase):
         # The server may read everything, but runs a view only if its creator may.
         service.execute("create stream salaries as select n from payroll")
         allow("read", "_keld_sql")
-        anna.execute("set definitions = on")
         allow("all", "mine*")
         assert_denied("create stream mine as select n from open")
         eventually("the topic of the refused stream to be deleted", lambda: "mine" not in topics())
@@ -250,9 +249,7 @@ class Access(unittest.TestCase):
                 relay = self.enterContext(Relay(port))
                 self.addCleanup(relay.shutdown)
                 port = relay.server_address[1]
-            # This user may not read the definitions.
-            login = {"user": "bob", "password": "bob-secret", "options": "-c definitions=off"}
-            return self.enterContext(server.connect(**login, port=port))
+            return self.enterContext(server.connect(user="bob", password="bob-secret", port=port))
 
         def read(session):
             return session.execute("select n from guarded").fetchall()

@@ -357,7 +357,6 @@ class Lookups(ViewTest):
         self.assertEqual((denied.returncode, denied.stdout), (1, ""))
 
         connection = self.enterContext(server.connect(user="reader", password="reader-secret"))
-        connection.execute("set definitions = off")
 
         def is_denied():
             try:

@@ -24,29 +24,18 @@ pub use retyping::{Retyping, retyped, with_current_format};
 
 static NO_DEFINITIONS: Definitions = BTreeMap::new();
 
-/// The definitions, or none if the user may not read them. [`resolve`] then fails.
+/// The definitions, or none with a warning if the user may not read them.
 pub(crate) async fn visible_definitions(context: &StatementContext) -> Result<&Definitions> {
-    match applied_definitions(context).await {
-        Err(error) if error.kind == ErrorKind::Denied => Ok(&NO_DEFINITIONS),
+    match context.definitions().await {
+        Err(error) if error.kind == ErrorKind::Denied => {
+            context.progress().notice(format!(
+                "declared tables and views are read as plain topics, because you lack Read on topic {}",
+                definitions::TOPIC
+            ));
+            Ok(&NO_DEFINITIONS)
+        }
         definitions => definitions,
     }
-}
-
-/// The definitions that decide what a name means. Without them, a result could differ between users.
-async fn applied_definitions(context: &StatementContext) -> Result<&Definitions> {
-    if context.settings().ignores_definitions {
-        return Ok(&NO_DEFINITIONS);
-    }
-
-    context.definitions().await.map_err(|error| match error.kind {
-        ErrorKind::Denied => ErrorKind::Denied
-            .error(format!(
-                "you lack Read on topic {}, which has the declared types and the views",
-                definitions::TOPIC
-            ))
-            .with_hint("ask for that ACL, or read plain topics with SET definitions = off"),
-        _ => error,
-    })
 }
 
 /// The names and kinds of the tables whose topics the user may describe, without internal ones.
@@ -69,7 +58,7 @@ pub(crate) async fn resolve(
     name: &Name,
     is_latest: bool,
 ) -> Result<TableSpec> {
-    let definitions = applied_definitions(context).await?;
+    let definitions = visible_definitions(context).await?;
     let mut name = name.clone();
     if !definitions.contains_key(&name.text)
         && let Err(error) = context.snapshot(&name.text).await

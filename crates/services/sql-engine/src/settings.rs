@@ -40,8 +40,6 @@ pub struct Settings {
     /// `lost_records = 'accept'`: `latest()` and `as_of()` use the records that a topic has, even if
     /// they are known to give other rows than all its records would.
     pub accepts_lost_records: bool,
-    /// `definitions = off`: every name is a topic, whatever is declared for it.
-    pub(crate) ignores_definitions: bool,
     /// `pushdown = off`: scans read and decode everything.
     pub disable_pushdown: bool,
     /// `source_types = off`: the fields of change events and of Connect's envelope have the types of
@@ -130,7 +128,6 @@ impl Settings {
             ("lost_records", None | Some("fail")) => self.accepts_lost_records = false,
             ("lost_records", Some("accept")) => self.accepts_lost_records = true,
             ("lost_records", _) => return Err(expected("'fail' or 'accept'")),
-            ("definitions", _) => self.ignores_definitions = switch()? == Some(false),
             ("edition", _) => {
                 let edition = value.map(str::parse::<Edition>).transpose();
                 edition.map_err(|it| ErrorKind::Invalid.error(it.to_string()))?;
@@ -189,7 +186,6 @@ impl Settings {
         Ok(match name {
             "bad_records" => if self.skip_bad_records { "skip" } else { "fail" }.to_owned(),
             "lost_records" => if self.accepts_lost_records { "accept" } else { "fail" }.to_owned(),
-            "definitions" => switch(!self.ignores_definitions),
             "edition" => "5".to_owned(),
             "default_transaction_read_only" => switch(self.is_read_only),
             "transaction_read_only" => switch(self.forbids_writes()),
@@ -213,7 +209,7 @@ impl Settings {
 
 fn unknown(name: &str) -> crate::SqlError {
     ErrorKind::Invalid.error(format!("unknown setting {name}")).with_hint(
-        "the settings are bad_records, definitions, lost_records, postgres_types, pushdown, \
+        "the settings are bad_records, lost_records, postgres_types, pushdown, \
          source_types, statement_timeout and timezone",
     )
 }

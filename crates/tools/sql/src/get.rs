@@ -63,13 +63,7 @@ impl KeyQuery {
     pub(crate) async fn new(executor: &mut Executor, topic: &str) -> Result<Self> {
         // A valid name has no quotes.
         topic.parse::<TopicName>().map_err(|error| ErrorKind::Invalid.error(error.to_string()))?;
-        let mut context = executor.session.begin();
-        // A record can be shown as it is stored, so a lookup needs no ACL for the declarations.
-        if context.definitions().await.is_err_and(|error| error.kind == ErrorKind::Denied) {
-            let mut settings = executor.session.settings.clone();
-            settings.set("definitions", Some("off"))?;
-            context = executor.session.with_settings(settings).begin();
-        }
+        let context = executor.session.begin();
         let from = format!("FROM latest(\"{topic}\")");
         let all = parse(&format!("SELECT * {from}"))?;
         let planned = executor.session.plan(&context, &all, &Tables::new()).await?;

@@ -43,7 +43,6 @@ fn the_console_enforces_topic_acls() {
     visitor.go("topics/closed");
     visitor.see("closed");
     assert_eq!(visitor.act("count", json!({ "selector": ".record > button" })), 0);
-    keld(&bootstrap, &["acl", "add", "anna", "read", "-t", "_keld_sql"], "");
     for (topic, text) in
         [("open", "a record of open"), ("seen", "TOPIC_AUTHORIZATION_FAILED"), ("closed", "closed")]
     {
