@@ -68,6 +68,9 @@ class Destination:
 
 
 class Topic(Destination):
+    def topics(self):
+        return [self.pipe]
+
     def settings(self):
         return {"to": self.pipe}
 
@@ -85,6 +88,9 @@ class Topic(Destination):
 
 class Routed(Topic):
     """Two topics, between which a row moves when its country changes."""
+
+    def topics(self):
+        return [self.pipe, f"{self.pipe}-de"]
 
     def own_steps(self):
         return [f"route {self.pipe}-de if {{}}.country = DE"]

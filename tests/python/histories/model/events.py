@@ -51,7 +51,8 @@ def current_rows(events):
             latest.pop(event.key, None)
         else:
             row = row_of(event.value)
-            old_row = row_of(latest.get(event.key, {}))
+            # An earlier row of an inserted key is a truncated one.
+            old_row = {} if operation == "c" else row_of(latest.get(event.key, {}))
             row |= {name: old_row[name] for name in old_row if row.get(name) == UNCHANGED}
             latest[event.key] = event.value
 

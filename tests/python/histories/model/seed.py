@@ -6,7 +6,7 @@ from random import Random
 
 from processes import NotYet, eventually, require
 
-from .destinations import KINDS, Iceberg, Postgres, Rekeyed
+from .destinations import KINDS, Iceberg, Postgres, Rekeyed, Topic
 from .events import UNCHANGED
 from .inputs import POISON_KEYS, SECRET, CompactedTopic, Table
 from .steps import HIDING, output_of, random_steps
@@ -143,6 +143,9 @@ class Seed:
         self.cleanups += 1
         is_compacted = isinstance(self.input, CompactedTopic)
         configs = COMPACTION if is_compacted else RETENTION
+        # A target that a pipe creates later would get these configs too.
+        targets = [it for own in self.destinations if isinstance(own, Topic) for it in own.topics()]
+        self.node.keld("topic", "create", *targets, "--if-not-exists")
         self.world.configure(self.input.topic, configs)
 
         canary = f"canary{self.number}-{self.cleanups}"

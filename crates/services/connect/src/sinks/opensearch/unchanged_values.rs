@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use keld_pipes::Item;
 use keld_pipes::change_event::{LiteralColumns, ORDER, is_unchanged, payload, payload_mut};
-use keld_pipes::postgres::{HAS_UNCHANGED, NEW_KEY};
+use keld_pipes::postgres::{HAS_UNCHANGED, NEW_KEY, OLD_KEY};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -52,6 +52,17 @@ fn unchanged_columns(document: &Value, item: &Item) -> Vec<String> {
     unchanged.map(|(name, _)| name.clone()).collect()
 }
 
+/// Whether `item` is the insert of a key change, and `stored` is not the copy of its row, which has the
+/// old key. It is then a row that a truncation or a snapshot has yet to delete.
+fn is_former_row(stored: &Value, item: &Item) -> bool {
+    let has_own_key = || {
+        let key: Value = serde_json::from_slice(item.key.as_ref()?).ok()?;
+        Some(key.as_object()?.iter().all(|(name, value)| stored[name] == *value))
+    };
+    [ORDER, OLD_KEY].iter().all(|name| item.header(name.as_bytes()).is_some())
+        && has_own_key() == Some(true)
+}
+
 /// The document that needs the values of the one which `action` deletes.
 fn successor(action: &Action, item: &Item, ids: &DocumentIds) -> Option<DocumentName> {
     // Debezium does not say whether the insert lacks values.
@@ -92,7 +103,7 @@ pub(super) async fn fill(
             Operation::Index { source, .. } if needed.contains(&action.document) => {
                 let old = stored.get(&action.document).map_or(&Value::Null, row);
                 let columns = unchanged_columns(source, item);
-                if columns.iter().any(|name| old.get(name).is_none()) {
+                if is_former_row(old, item) || columns.iter().any(|name| old.get(name).is_none()) {
                     unknown.push((action.position, action.document));
                     continue;
                 }
