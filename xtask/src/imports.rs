@@ -23,7 +23,17 @@ const STRICT: [&str; 4] = ["broker", "config", "quorum", "transport"];
 const OTHER_PACKAGES: [&str; 2] = ["bench", "bench/client"];
 
 /// Accepted import cycles: the crate, the modules and the reason.
-const KNOWN: [(&str, &[&str], &str); 0] = [];
+const KNOWN: [(&str, &[&str], &str); 1] = [(
+    "sql-engine",
+    &[
+        "semantics::branch_types",
+        "semantics::lowering",
+        "semantics::rounding",
+        "semantics::typed_forms",
+        "semantics::typing",
+    ],
+    "one recursive walk types an expression and lowers its operands",
+)];
 
 /// The required dependency order of the broker crate's modules: each may use only those listed
 /// before it.
@@ -41,6 +51,7 @@ const BROKER: [(&str, &[&str]); 17] = [
             "pipe_guard",
             "retention_holds",
             "dead_letter_fences",
+            "view_topics",
             "node_context",
             "request_memory",
             "fatal_error",

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use keld_client::{TopicListing, TopicName};
 
 use crate::context::unknown_topic;
-use crate::decode::envelope;
 use crate::definitions::{self, Definition, Definitions};
+use crate::envelope;
 use crate::statement::{CreateTable, Name};
 use crate::table::{RowSource, TableSpec};
 use crate::types::{Column, ColumnType, type_at};

@@ -13,8 +13,8 @@ pub use keld_schemas::snapshot_mark::SnapshotMark;
 pub use keld_schemas::unchanged_toast::may_have_unchanged_binary;
 use serde::de::IgnoredAny;
 
-use crate::decode::envelope::JsonText;
-use crate::decode::{RecordDecoder, SchemaCache, envelope};
+use crate::decode::{RecordDecoder, SchemaCache};
+use crate::envelope::{self, JsonText};
 use crate::table::{Metadata, RowSource, TableSpec};
 
 /// Whether `record` deletes all rows of `table`. Its schemas must be loaded.

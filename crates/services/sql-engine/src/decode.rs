@@ -18,15 +18,14 @@ use crate::Result;
 use crate::table::{Encodings, Metadata, RowSource, TableSpec};
 use crate::types::{Column, UTC};
 
-pub(crate) mod envelope;
 mod json_columns;
 mod json_types;
 mod object_shape;
 mod registry;
 mod type_search;
 
-use envelope::JsonText;
-pub use envelope::{fill_unchanged, has_literal_placeholder, has_unchanged};
+use crate::envelope::{self, JsonText};
+pub use crate::envelope::{fill_unchanged, has_literal_placeholder, has_unchanged};
 use json_columns::ColumnRules;
 pub use json_columns::JsonColumns;
 pub(crate) use json_types::JsonTypes;

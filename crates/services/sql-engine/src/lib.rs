@@ -11,6 +11,7 @@ pub mod corrections;
 mod declaration;
 pub mod decode;
 pub mod definitions;
+mod envelope;
 mod error;
 mod expansion;
 pub mod json_rows;

@@ -8,18 +8,11 @@ use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
 use datafusion::sql::sqlparser::ast::{self, Ident, SelectItem, SetExpr};
 use datafusion_functions_json::functions::json_union_to_text;
 
+use crate::semantics::calls::uncast;
 use crate::semantics::lowering::returned_time;
 use crate::semantics::typing::PgType;
 use crate::statement::Query;
 use crate::{Result, Semantics};
-
-/// The expression inside any casts and parentheses, which DataFusion leaves out of a name.
-pub(crate) fn uncast(mut expr: &ast::Expr) -> &ast::Expr {
-    while let ast::Expr::Cast { expr: inner, .. } | ast::Expr::Nested(inner) = expr {
-        expr = inner;
-    }
-    expr
-}
 
 /// The name of a column without an alias.
 fn default_name(expr: &ast::Expr) -> String {

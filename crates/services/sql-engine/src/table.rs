@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::SourceKinds;
 use crate::corrections::Corrections;
-use crate::decode::envelope;
+use crate::envelope;
 use crate::types::{Column, ColumnType, FieldEncoding};
 
 /// Why a record without a key is a bad record for `latest()`.

@@ -23,12 +23,11 @@ use keld_sql_engine::{ErrorKind, Planned, Result, Semantics, StatementContext, T
 use keld_streams::{BatchOutput, Stream, Topology};
 
 use crate::changes::{Change, RowCodec, json_array, schema_of};
+use crate::event_fields::FieldReads;
 use crate::operators::input_guard::InputGuard;
 use crate::operators::lookup::Lookups;
 use crate::operators::source::{BlockingClient, TopicSource};
 use crate::operators::stateless::{Projection, Step};
-use event_fields::FieldReads;
-pub(crate) use event_fields::fields_read;
 use flow::{Flow, TopicStream, Upstream};
 use prepare::unsupported;
 pub(crate) use sink::{OutputRecord, Sink};
@@ -37,7 +36,6 @@ pub(crate) use wider_types::continued_arguments;
 
 mod aggregates;
 mod corrections;
-mod event_fields;
 mod events;
 mod expiry;
 mod flow;

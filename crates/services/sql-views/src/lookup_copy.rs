@@ -28,8 +28,9 @@ use keld_sql_engine::{
 use keld_transport::timer;
 use serde::{Deserialize, Serialize};
 
+use crate::complete_inputs::lost_records;
 use crate::lineage::topic_config;
-use crate::statements::{MESSAGE_BYTES_MAX, lost_records, producer_config};
+use crate::row_producer::{MESSAGE_BYTES_MAX, producer_config};
 
 /// Far below any usual retention.
 const COPY_INTERVAL: Duration = Duration::from_secs(60);

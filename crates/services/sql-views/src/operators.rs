@@ -9,6 +9,7 @@ mod input_checks;
 pub(crate) mod input_guard;
 pub(crate) mod interval_join;
 pub(crate) mod join;
+pub(crate) mod key_versions;
 pub(crate) mod lateness;
 pub(crate) mod latest;
 pub(crate) mod look_ahead;

@@ -14,7 +14,7 @@ use keld_sql_engine::{
     ErrorKind, OffsetRange, Planned, RangeReader, Result, StatementContext, source_column_names,
 };
 
-use crate::compile::fields_read;
+use crate::event_fields::fields_read;
 
 /// How far back the newest event with a row is sought, past deletes and transaction markers.
 const TAIL_OFFSETS: i64 = 64;

@@ -12,7 +12,8 @@ use keld_schemas::{Detail, Origin, Schema, TypeTree, Zone};
 
 use super::captured_table::CapturedTable;
 use super::sample::is_from_pipe;
-use crate::decode::{JsonTypes, RecordDecoder, TypeSearch, Widening, envelope};
+use crate::decode::{JsonTypes, RecordDecoder, TypeSearch, Widening};
+use crate::envelope;
 use crate::table::TableSpec;
 use crate::types::from_tree::{SqlType, TypedField, typed_fields};
 use crate::types::{

@@ -8,7 +8,8 @@ use keld_schemas::change_event::is_keld_source;
 use keld_schemas::{Schema, SchemaId, TypeTree};
 
 use crate::change_events::{is_replaced, snapshot_mark};
-use crate::decode::{JsonTypes, RecordPart, envelope, without_byte_order_mark};
+use crate::decode::{JsonTypes, RecordPart, without_byte_order_mark};
+use crate::envelope;
 use crate::scan::RangeReader;
 use crate::table::TableSpec;
 use crate::types::from_json::Inference;

@@ -16,8 +16,8 @@ use keld_schemas::{
 };
 use parking_lot::RwLock;
 
-use super::envelope::fill_unchanged_event;
 use super::json_columns::typed::json_text;
+use crate::envelope::fill_unchanged_event;
 use crate::table::{Encodings, TableSpec};
 use crate::types::ColumnType;
 use crate::types::from_tree::SqlType;

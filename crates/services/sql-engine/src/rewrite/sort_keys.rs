@@ -15,7 +15,7 @@ use datafusion::sql::sqlparser::ast::{
 };
 
 use crate::name::normalized;
-use crate::result_columns::uncast;
+use crate::semantics::calls::uncast;
 
 static AGGREGATES: LazyLock<BTreeSet<String>> = LazyLock::new(|| {
     all_default_aggregate_functions().iter().map(|it| it.name().to_owned()).collect()

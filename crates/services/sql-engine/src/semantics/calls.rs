@@ -63,3 +63,11 @@ pub(super) fn cast(operand: Expr, data_type: DataType) -> Expr {
         format: None,
     }
 }
+
+/// The expression inside any casts and parentheses, which DataFusion leaves out of a name.
+pub(crate) fn uncast(mut expr: &Expr) -> &Expr {
+    while let Expr::Cast { expr: inner, .. } | Expr::Nested(inner) = expr {
+        expr = inner;
+    }
+    expr
+}

@@ -1,5 +1,7 @@
 //! PostgreSQL's `jsonb` operators and functions, on JSON text.
 
+mod exists;
+
 use std::sync::{Arc, LazyLock};
 
 use datafusion::arrow::array::{
@@ -16,9 +18,7 @@ use datafusion_functions_json::functions::json_union_to_text;
 use serde_json::Value;
 
 use super::calls::{call, expressions, parts};
-use super::{
-    array_literals, constant_text, convert_compared, json_extraction, json_order, kernel, type_of,
-};
+use super::{array_literals, constant_text, convert_compared, json_order, kernel, type_of};
 use crate::ErrorKind;
 
 /// The functions that return a row per item, without `json_` or `jsonb_`. Their implementations
@@ -44,7 +44,7 @@ pub(super) fn functions() -> Vec<ScalarUDF> {
             Ok(Arc::new(names.collect::<StringArray>()))
         }),
         SORT_KEY.clone(),
-        kernel::function("jsonb_exists", json_extraction::exists, DataType::Boolean),
+        kernel::function("jsonb_exists", exists::exists, DataType::Boolean),
         function("jsonb_array_length", 1, DataType::Int64, |values| {
             let length = |value: &Value| items(value).map(|it| it.len() as i64);
             let lengths = values[0].iter().map(|it| it.as_ref().map(length).transpose());
@@ -442,7 +442,7 @@ fn type_name(value: &Value) -> &'static str {
 }
 
 /// Only an outermost array also contains its scalar items.
-pub(super) fn contains_at_top(all: &Value, part: &Value) -> bool {
+fn contains_at_top(all: &Value, part: &Value) -> bool {
     match all {
         Value::Array(items) if !part.is_array() && !part.is_object() => {
             items.iter().any(|item| contains(item, part))

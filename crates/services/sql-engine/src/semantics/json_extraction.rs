@@ -1,21 +1,18 @@
-//! `->`, `->>` and `?` from [`Semantics::V7`](super::Semantics::V7) on, where JSON is always text.
+//! `->` and `->>` from [`Semantics::V7`](super::Semantics::V7) on, where JSON is always text.
 
 use std::sync::Arc;
 
-use datafusion::arrow::array::{ArrayRef, AsArray as _, BooleanArray, StringArray};
+use datafusion::arrow::array::{ArrayRef, AsArray as _, StringArray};
 use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::error::Result;
 use datafusion::logical_expr as logical;
 use datafusion::sql::sqlparser::ast::{BinaryOperator, Expr};
 use datafusion_functions_json::udfs::json_as_text_udf;
-use jiter::{Jiter, JiterError, Peek};
-use serde_json::Value;
 
 use super::calls::{call, take};
-use super::json::{contains_at_top, json_text};
+use super::json::json_text;
 use super::{constant_text, json_objects, kernel};
-use crate::ErrorKind;
 
 /// Makes `->` and `#>` return JSON text, which keeps JSON's null, and lets `?` test arrays too.
 pub(super) fn keep_as_text(expr: &mut Expr) {
@@ -59,31 +56,4 @@ pub(super) fn without_array_items(mut expr: logical::Expr, key_type: &DataType) 
         *json = kernel::call("json_objects", objects, vec![json.clone()], DataType::Utf8);
     }
     expr
-}
-
-/// `?` is false for text that is not JSON, as `->` is null.
-pub(super) fn exists(arrays: &[ArrayRef]) -> Result<ArrayRef> {
-    let [json, keys] = arrays else {
-        return Err(ErrorKind::Invalid.error("jsonb_exists takes JSON and a key").into());
-    };
-    let (json, keys) = (cast(json, &DataType::Utf8)?, cast(keys, &DataType::Utf8)?);
-    let rows = json.as_string::<i32>().iter().zip(keys.as_string::<i32>());
-    let results = rows.map(|(json, key)| Some(has_key(json?, key?).unwrap_or(false)));
-    Ok(Arc::new(results.collect::<BooleanArray>()))
-}
-
-/// Whether `key` is a key of the object `json`, an item of that array, or that string.
-fn has_key(json: &str, key: &str) -> Result<bool, JiterError> {
-    let mut parser = Jiter::new(json.as_bytes());
-    if parser.peek()? != Peek::Object {
-        let value = serde_json::from_str(json).unwrap_or_default();
-        return Ok(contains_at_top(&value, &Value::from(key)));
-    }
-
-    let mut is_key = parser.known_object()?.map(|it| it == key);
-    while is_key == Some(false) {
-        parser.next_skip()?;
-        is_key = parser.next_key()?.map(|it| it == key);
-    }
-    Ok(is_key.is_some())
 }

@@ -10,8 +10,8 @@ use datafusion::functions::core::greatest;
 use datafusion::logical_expr::{Expr, ScalarUDF, cast, lit};
 use datafusion::sql::sqlparser::ast::{self, AccessExpr, BinaryOperator, Subscript};
 
+use super::calls::uncast;
 use super::{calls, kernel};
-use crate::result_columns::uncast;
 
 const SLICE_START: &str = "slice_start";
 const SLICE_END: &str = "slice_end";

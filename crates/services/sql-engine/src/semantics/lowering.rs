@@ -28,6 +28,7 @@ mod comparisons;
 mod keyed_nodes;
 mod keys;
 mod texts;
+mod times;
 
 /// The inputs of the table that are the same for a whole statement.
 pub(super) struct Rules<'a> {
@@ -263,7 +264,7 @@ impl Lowering<'_> {
 
         match (operand.own.scalar_kind(), &operand.own.arrow) {
             (Some(kind), _) if keys::is_time_of(kind, wanted) => {
-                value = keys::time_value(value, kind);
+                value = times::time_value(value, kind);
             }
             _ if is_v7 && operand.own.is_json() => value = json_extraction::unquoted(value),
             (Some(SourceKind::Real), _) if is_v7 && *wanted == DataType::Float64 => {
@@ -318,5 +319,5 @@ fn is_count(own: &PgType) -> bool {
 
 /// The time that a column of a query's result stands for.
 pub(crate) fn returned_time(column: Expr, own: &PgType) -> Option<Expr> {
-    Some(keys::time_value(column, own.scalar_kind().filter(|it| it.is_count())?))
+    Some(times::time_value(column, own.scalar_kind().filter(|it| it.is_count())?))
 }

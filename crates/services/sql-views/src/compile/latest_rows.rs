@@ -12,7 +12,8 @@ use keld_streams::BatchOutput;
 use super::flow::{BATCH_RECORDS, Flow, TopicStream, batch_error};
 use super::{Compiler, repartition_topic};
 use crate::changes::RowCodec;
-use crate::operators::latest::{Latest, SNAPSHOT_KEY, TRUNCATION_KEY, Version, broadcast_keys};
+use crate::operators::key_versions::Version;
+use crate::operators::latest::{Latest, SNAPSHOT_KEY, TRUNCATION_KEY, broadcast_keys};
 use crate::operators::look_ahead::Unusable;
 use crate::operators::source::{self, TopicSource};
 

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64};
 use std::sync::{Arc, OnceLock};
 
 use futures_util::future::BoxFuture;
+use keld_definitions::sql::APPLICATION_PREFIX;
 use keld_sql_engine::table::TableSpec;
 use keld_sql_engine::{ErrorKind, Result, SqlError};
 use keld_streams::{ErrorResponse, InputRecord, Topology};
@@ -12,7 +13,6 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::look_ahead::LaterRecords;
-use crate::statements::APPLICATION_PREFIX;
 
 /// The end offset of each partition, by topic.
 pub(crate) type InputOffsets = BTreeMap<String, BTreeMap<i32, i64>>;

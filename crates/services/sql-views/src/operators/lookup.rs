@@ -19,12 +19,12 @@ use keld_sql_engine::{ErrorKind, OffsetRange, Result, SqlError, TopicSnapshot};
 use parking_lot::Mutex;
 
 use super::input_guard::{Interruption, position};
-use super::latest::{Version, Versions};
+use super::key_versions::{Version, Versions};
 use super::source::TopicSource;
 use super::stateless::{self, Projection, Step};
 use crate::changes::{Changes, RowCodec, batch_of};
+use crate::complete_inputs::lost_records;
 use crate::lookup_copy;
-use crate::statements::lost_records;
 use rows::Rows;
 pub(crate) use rows::Spill;
 

@@ -1,5 +1,7 @@
 //! Decodes the records of an input topic.
 
+mod later_records;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -18,7 +20,7 @@ use keld_streams::BatchInput;
 use tokio::runtime::Handle;
 
 use super::input_guard::{InputGuard, Interruption, PassedChecks};
-use super::latest::Version;
+use super::key_versions::Version;
 use super::look_ahead::Unusable;
 use crate::changes::{Changes, Origin, batch_of};
 

@@ -13,8 +13,8 @@ use keld_sql_engine::{ErrorKind, Planned, Result, Session, SqlError, StatementCo
 
 use super::topic_configs::is_topic_config;
 use super::{
-    DEFAULT_GRACE, DEFAULT_IDLE_TIMEOUT, DEFAULT_LATENESS, output_schema, publication,
-    scheduled_query, show_create, tolerance, wait_for_inputs, widening,
+    DEFAULT_GRACE, DEFAULT_IDLE_TIMEOUT, DEFAULT_LATENESS, output_schema, scheduled_query,
+    show_create, tolerance, wait_for_inputs, widening,
 };
 use crate::compile::{Compiled, OutputRecord, compile, newest_version, repartition_topic};
 use crate::output_formats::{schema_text, with_schema_id};
@@ -225,7 +225,7 @@ impl Draft {
         let mut config = context.client().config().clone();
         config.client_id.clone_from(&self.view.application);
         let client = Client::lazy(context.client().env().clone(), config);
-        let producer = Producer::new(&client, publication::producer_config())?;
+        let producer = Producer::new(&client, crate::row_producer::producer_config())?;
         let mut deliveries = Vec::new();
         for record in &self.initial {
             let value = match (&record.value, self.view.output) {

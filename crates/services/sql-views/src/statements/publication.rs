@@ -10,13 +10,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use datafusion::execution::memory_pool::MemoryReservation;
 use keld_client::{
-    ErrorCode, ProducerConfig, ProducerRecord, TopicName, TransactionConfig, TransactionError,
-    TransactionalId, TransactionalProducer,
+    ErrorCode, ProducerRecord, TopicName, TransactionConfig, TransactionError, TransactionalId,
+    TransactionalProducer,
 };
 use keld_sql_engine::definitions::{Replacement, View};
 use keld_sql_engine::{ErrorKind, RangeReader, Result, SqlError, StatementContext};
 
-use crate::statements::topic_configs::MESSAGE_BYTES_MAX;
+use crate::row_producer::producer_config;
 
 /// The memory of a map entry and its allocations, besides the record's data.
 pub(super) const ENTRY_BYTES: usize = 200;
@@ -44,17 +44,6 @@ pub(super) async fn producer(
     TransactionalProducer::init(context.client(), producer_config(), transactions)
         .await
         .map_err(failure)
-}
-
-/// The settings with which the largest row can be written.
-pub(crate) fn producer_config() -> ProducerConfig {
-    let defaults = ProducerConfig::default();
-    ProducerConfig {
-        request_bytes_max: MESSAGE_BYTES_MAX as usize,
-        buffer_bytes: defaults.buffer_bytes.max(MESSAGE_BYTES_MAX as usize),
-        create_topics: false,
-        ..defaults
-    }
 }
 
 impl Publication {

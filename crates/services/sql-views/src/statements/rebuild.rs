@@ -19,7 +19,6 @@ use keld_sql_engine::{
 };
 use keld_transport::timer;
 
-use super::complete_inputs::incomplete_input;
 use super::draft::{Draft, new_application};
 use super::drop::{delete_application, readers};
 use super::replace::materialized;
@@ -30,6 +29,7 @@ use super::{
     scheduled_query, widening,
 };
 use crate::compile::{newest_version, wanted_semantics};
+use crate::complete_inputs::incomplete_input;
 use crate::{claim, lineage, owner_acls};
 
 /// How often a rebuild checks whether those of its inputs have ended.

@@ -132,7 +132,7 @@ pub(super) async fn obstacle(context: &StatementContext, view: &View) -> Result<
     if view.is_being_replaced() {
         return Ok(Some("CREATE OR REPLACE has not finished".to_owned()));
     }
-    super::complete_inputs::incomplete_input(context, view).await
+    crate::complete_inputs::incomplete_input(context, view).await
 }
 
 /// Gives `current` the new IDs of its topics. Returns a cause if it should be rebuilt as well.

@@ -11,7 +11,6 @@ use keld_sql_engine::{
     ErrorKind, Result, Semantics, Session, SqlError, StatementContext, lost_rows,
 };
 
-use super::complete_inputs::incomplete_input;
 use super::draft::{Draft, new_application};
 use super::progress::add_with_inputs;
 use super::show_create::has_postgres_types;
@@ -20,6 +19,7 @@ use super::topic_configs::is_topic_config;
 use super::wait::await_report;
 use super::{drop_permissions, scheduled_query};
 use crate::compile::{is_same_plan, wanted_semantics};
+use crate::complete_inputs::incomplete_input;
 use crate::{claim, lineage};
 
 pub(super) mod materialized;

@@ -7,11 +7,10 @@ use keld_sql_engine::definitions::View;
 use keld_sql_engine::table::RowSource;
 use keld_sql_engine::{ErrorKind, Result, StatementContext};
 
+use crate::row_producer::MESSAGE_BYTES_MAX;
+
 const RETENTION: &str = "retention.ms";
 const CLEANUP_POLICY: &str = "cleanup.policy";
-
-/// Holds the largest record of `keld-streams`, which is 32 MiB, with its framing.
-pub(crate) const MESSAGE_BYTES_MAX: u32 = 33 << 20;
 
 /// The retention of a topic on a cluster with Kafka's defaults.
 const DEFAULT_RETENTION_MS: i64 = 7 * 86_400_000;

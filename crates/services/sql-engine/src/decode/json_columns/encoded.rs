@@ -10,7 +10,7 @@ use keld_schemas::{
 use serde_json::Value;
 
 use super::{ColumnBuilder, DAYS, DecodeError, MILLIS, Values, append};
-use crate::decode::envelope;
+use crate::envelope;
 use crate::types::{ColumnType, scalars};
 
 const DAY_MICROS: i64 = 86_400_000_000;

@@ -12,6 +12,7 @@ use datafusion::logical_expr::{
 };
 
 use super::keys::{self, Key, Usage};
+use super::times;
 use super::{Lowering, is_count};
 use crate::SourceKind;
 use crate::semantics::json::{self, SORT_KEY};
@@ -172,7 +173,7 @@ impl Lowering<'_> {
                 (SourceKind::Padded(_), _) if is_text => rtrim(vec![value]),
                 (SourceKind::Interval, _) if is_text => interval_text::parsed(value),
                 (SourceKind::Duration, _) if is_text && has_time => interval_text::parsed(value),
-                (_, Some(own)) if own.is_count() && has_time => keys::time_value(value, own),
+                (_, Some(own)) if own.is_count() && has_time => times::time_value(value, own),
                 (_, Some(SourceKind::Real)) if is_real => cast(value, DataType::Float32),
                 (SourceKind::Json, _) if all(|it| it.own.arrow.is_string()) => {
                     SORT_KEY.call(vec![value])

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use datafusion::arrow::array::{ArrayRef, AsArray as _, StringArray};
-use datafusion::arrow::datatypes::{DataType, TimeUnit};
+use datafusion::arrow::datatypes::DataType;
 use datafusion::error::{DataFusionError, Result};
 use datafusion::functions::expr_fn::{left, rtrim};
 use datafusion::logical_expr::{Expr, Operator, binary_expr, cast, lit};
@@ -184,20 +184,6 @@ pub(super) fn is_time_of(kind: SourceKind, wanted: &DataType) -> bool {
         SourceKind::Time(_) => matches!(wanted, DataType::Time32(_) | DataType::Time64(_)),
         SourceKind::Interval | SourceKind::Duration => is_interval(wanted),
         _ => false,
-    }
-}
-
-/// The time of day or the interval that a column of `kind` encodes.
-pub(super) fn time_value(column: Expr, kind: SourceKind) -> Expr {
-    match kind {
-        SourceKind::Interval => interval_text::parsed(column),
-        SourceKind::Time(unit_ns) => {
-            cast(column * lit(unit_ns), DataType::Time64(TimeUnit::Nanosecond))
-        }
-        SourceKind::Duration => {
-            cast(cast(column, DataType::Duration(TimeUnit::Microsecond)), INTERVAL)
-        }
-        _ => column,
     }
 }
 

@@ -9,7 +9,7 @@ use datafusion::error::Result;
 use datafusion::functions::expr_fn::{encode, rtrim};
 use datafusion::logical_expr::{Expr, Operator, binary_expr, cast, lit};
 
-use super::{Lowering, is_count, keys};
+use super::{Lowering, is_count, times};
 use crate::semantics::branch_types::is_implicit;
 use crate::semantics::intervals::is_interval;
 use crate::semantics::lists::{item_type, map_items, with_item_type};
@@ -125,7 +125,7 @@ impl Lowering<'_> {
         if let Some(kind) = operand.own.scalar_kind().filter(|it| it.is_count())
             && self.since(Semantics::V7)
         {
-            value = keys::time_value(value, kind);
+            value = times::time_value(value, kind);
         }
         let own = type_of(&value, self.scope.schema);
         Ok((value, own))

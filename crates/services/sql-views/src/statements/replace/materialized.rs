@@ -16,11 +16,12 @@ use keld_sql_engine::definitions::{self, Replacement, View};
 use keld_sql_engine::{ErrorKind, Result, Session, StatementContext};
 
 use super::Stored;
+use crate::complete_inputs;
 use crate::statements::draft::Draft;
 use crate::statements::drop::delete_application;
 use crate::statements::publication::{self, Publication};
 use crate::statements::wait::wait_until_caught_up;
-use crate::statements::{complete_inputs, has_members, pause, topic_configs};
+use crate::statements::{has_members, pause, topic_configs};
 
 pub(in crate::statements) async fn replace(
     session: &mut Session,

@@ -14,7 +14,7 @@ use keld_sql_engine::{Planned, Result};
 /// Each field that a plan extracts, after all fields of its struct. Those identify the struct behind
 /// any alias or subquery.
 #[derive(Default)]
-pub(super) struct FieldReads(Vec<(Fields, String)>);
+pub(crate) struct FieldReads(Vec<(Fields, String)>);
 
 /// The table of each scan in a query, with the source columns that the query reads there.
 pub(crate) fn fields_read(planned: &Planned) -> Result<Vec<(Arc<TableSpec>, BTreeSet<String>)>> {
@@ -33,7 +33,7 @@ pub(crate) fn fields_read(planned: &Planned) -> Result<Vec<(Arc<TableSpec>, BTre
 }
 
 impl FieldReads {
-    pub(super) fn of(plan: &LogicalPlan) -> Result<Self> {
+    pub(crate) fn of(plan: &LogicalPlan) -> Result<Self> {
         let mut reads = Vec::new();
         for column in plan.schema().fields() {
             if let DataType::Struct(fields) = column.data_type() {
@@ -61,7 +61,7 @@ impl FieldReads {
 
     /// The columns that `scan` reads from `latest()`, or else the fields that are read from `before`
     /// or `after` in the records of `table`.
-    pub(super) fn of_scan(&self, table: &TableSpec, scan: &TableScan) -> BTreeSet<String> {
+    pub(crate) fn of_scan(&self, table: &TableSpec, scan: &TableScan) -> BTreeSet<String> {
         if table.is_debezium {
             return scan.projected_schema.fields().iter().map(|it| it.name().clone()).collect();
         }

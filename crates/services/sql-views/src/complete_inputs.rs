@@ -5,7 +5,7 @@ use keld_sql_engine::table::{RowSource, TableSpec};
 use keld_sql_engine::{RangeReader, Result, StatementContext, TopicSnapshot, lost_rows};
 
 /// Describes an input that no longer has all the records that `view` may have counted.
-pub(super) async fn incomplete_input(
+pub(crate) async fn incomplete_input(
     context: &StatementContext,
     view: &View,
 ) -> Result<Option<String>> {

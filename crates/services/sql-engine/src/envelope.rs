@@ -85,7 +85,7 @@ pub(crate) fn debezium_row<D: Document>(event: D) -> Result<Option<D>, String> {
 
 /// Copies the object `json` with the values that `replace` returns for a field's name and JSON text.
 /// Returns `None` if nothing was replaced, or if `json` is not an object.
-pub(super) fn replace_fields<'j>(
+pub(crate) fn replace_fields<'j>(
     json: &'j [u8],
     mut replace: impl FnMut(&str, &'j [u8]) -> Option<Vec<u8>>,
 ) -> Option<Vec<u8>> {
@@ -112,7 +112,7 @@ pub(super) fn replace_fields<'j>(
 }
 
 /// Like [`replace_fields`], for the items of the array `json` and their indexes.
-pub(super) fn replace_items(
+pub(crate) fn replace_items(
     json: &[u8],
     replace: impl Fn(usize, &[u8]) -> Option<Vec<u8>>,
 ) -> Option<Vec<u8>> {
