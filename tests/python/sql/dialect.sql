@@ -2,7 +2,7 @@
 
 -- Numbers
 select id / 2, id / 2.0, id % 3, mod(id, 3), -id, id * 3 - qty + 1, id * 7 / 2 % 4, sign(qty - 1), id ^ 2 from o
-select price::int, (price + 0.4)::bigint, (-price)::int, price::numeric(5, 1)::int from o
+select price::int, (price::float8 + 0.4)::bigint, (-price)::int, price::numeric(5, 1)::int from o
 select 2.5::int, 3.5::int, cast(-2.7 as int), 2147483647 + 1::bigint
 select id from o where price::int = 3
 select rank() over (order by id) - rank() over (order by id desc) from o order by id

@@ -77,7 +77,8 @@ class Inputs:
             if self.random.random() < 0.2:
                 self.change("d", None, str(key))
             else:
-                self.change("u", row | {"id": key}, str(key))
+                # A view stops if its table loses a column, so the table's is only emptied.
+                self.change("u", dict.fromkeys(["shop", "n"]) | row | {"id": key}, str(key))
             partition = self.random.randrange(self.partitions)
             send(self.events, row | {"id": self.sequence}, partition=partition, timestamp=self.now_ms - age_ms)
         flush()

@@ -101,9 +101,12 @@ pub(super) async fn fill(
         let Some(item) = items.get(action.position) else { continue };
         match &mut action.operation {
             Operation::Index { source, .. } if needed.contains(&action.document) => {
+                if stored.get(&action.document).is_some_and(|it| is_former_row(row(it), item)) {
+                    stored.remove(&action.document);
+                }
                 let old = stored.get(&action.document).map_or(&Value::Null, row);
                 let columns = unchanged_columns(source, item);
-                if is_former_row(old, item) || columns.iter().any(|name| old.get(name).is_none()) {
+                if columns.iter().any(|name| old.get(name).is_none()) {
                     unknown.push((action.position, action.document));
                     continue;
                 }
