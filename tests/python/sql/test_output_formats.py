@@ -19,7 +19,7 @@ from google.protobuf import (
 from support import Server, consume, create, error, eventually, output, rows, topics
 
 registry = SchemaRegistryClient({"url": os.environ["REGISTRY"]})
-QUERY = "select n, ok, price, price::decimal(9, 2) total, at, at::date as day, tags, place, note from tickets"
+QUERY = "select n, ok, price::double as price, price::decimal(9, 2) total, at, at::date as day, tags, place, note from tickets"
 
 
 def protobuf_message(subject):

@@ -126,7 +126,7 @@ class Streams(unittest.TestCase):
             ("materialized view", "select n from t limit 1", "LIMIT"),
             ("materialized view", "select rank() over (order by n) from t", "OVER"),
             ("materialized view", "select row_number() over (order by n) from t", "without a limit"),
-            ("stream", "select * from (select row_number() over (order by n) r from t) where r = 1", "take a row"),
+            ("stream", "select * from (select row_number() over (order by n) r from t) where r = 1", "event time"),
             ("materialized view", "select corr(n, n) from t", "corr"),
             ("materialized view", "select first_value(n) from t", "with ORDER BY"),
             ("materialized view", "select n from t where n in (select n from t)", "subquery"),
