@@ -152,7 +152,8 @@ class ViewLifecycle(unittest.TestCase):
         self.assertIn("view revenue is incomplete", warnings("wait for doubled; select * from doubled"))
         eventually("the count", lambda: status("revenue")["bad_records"] == 1)
         self.assertEqual(status("revenue")["state"], "incomplete")
-        self.assertIn("SQL view revenue is incomplete", health())
+        # SHOW VIEWS reads the committed counts, which reach the server's status a moment later.
+        eventually("the health check", lambda: "SQL view revenue is incomplete" in health())
         self.assertIn("doubled depends on another view: SQL view revenue is incomplete", why("doubled"))
         self.assertIn("doubled depends on view revenue, whose state is incomplete", warnings("show views"))
 
