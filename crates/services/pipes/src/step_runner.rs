@@ -388,8 +388,8 @@ impl StepRunner {
         // The end of a repeated snapshot removes all earlier rows, whatever their keys are.
         let mark = SnapshotMark::of(&input.headers);
         let has_looked = keys.is_some() || steps.pipe.is_database_source();
-        let is_replaced =
-            mark.id > 0 && (change.is_snapshot_row() || !mark.is_complete && has_looked);
+        let is_within = !mark.is_complete || change.is_of_snapshot();
+        let is_replaced = mark.id > 0 && (change.is_snapshot_row() || is_within && has_looked);
         // The delete event of a key change removes the earlier row, and its insert replaces none.
         let is_new = input.kind == RecordKind::Update && input.header(OLD_KEY.as_bytes()).is_some();
         let had_no_row = (is_new || change.was_elsewhere()) && !steps.is_compacted;

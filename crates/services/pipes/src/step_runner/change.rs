@@ -63,6 +63,11 @@ impl Change {
         self.envelope()["op"] == "r"
     }
 
+    /// Whether it is a snapshot's row, or the delete that an earlier pipe has made of one.
+    pub(super) fn is_of_snapshot(&self) -> bool {
+        self.is_snapshot_row() || self.envelope()["source"]["snapshot"] == "true"
+    }
+
     /// Whether an earlier pipe has seen that the deleted row was not in this topic.
     pub(super) fn was_elsewhere(&self) -> bool {
         self.event.as_ref().is_some_and(|event| event.header(ELSEWHERE.as_bytes()).is_some())
@@ -145,7 +150,8 @@ impl Change {
         envelope["after"] = Value::Null;
         if !shows_old_row {
             envelope["before"] = key.map_or(Value::Null, Value::Object);
-            if self.has_old_row() {
+            // The insert of a key change has no old row.
+            if self.has_old_row() || self.input.header(OLD_KEY.as_bytes()).is_some() {
                 delete.headers.push((ELSEWHERE.into(), Some("true".into())));
             }
         }
