@@ -59,6 +59,11 @@ impl<'a> InputGuard<'a> {
         Ok(())
     }
 
+    /// Whether `partition` is stopped before a gap.
+    pub(crate) fn is_stopped(&self, partition: &TopicPartition) -> bool {
+        self.stopped.contains_key(partition)
+    }
+
     pub(crate) fn revoke(&mut self, partitions: &[TopicPartition]) {
         self.stopped.retain(|partition, _| !partitions.contains(partition));
         self.moved.retain(|partition, _| !partitions.contains(partition));

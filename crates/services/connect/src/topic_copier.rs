@@ -191,6 +191,10 @@ impl<'a> TopicCopier<'a> {
 
             // Offsets also advance without records, past transaction markers and aborted records.
             let mut offsets = order.offsets(consumer);
+            if self.job.is_standalone {
+                // Its next run would take a committed offset for the acceptance of the gap.
+                offsets.retain(|partition, _| !inputs.is_stopped(partition));
+            }
             former_keys.note(&records, &mut offsets);
             if records.is_empty() && (offsets.is_empty() || offsets == committed) {
                 continue;
