@@ -9,6 +9,7 @@ mod other_resources;
 mod reassignments;
 mod request_gate;
 mod system_calls;
+mod unreplicated_records;
 
 use keld_testkit::{eventually, setup};
 use serde_json::Value;

@@ -5,3 +5,4 @@ pub mod load_archive;
 mod merge_small_batches;
 pub(crate) mod retention;
 pub mod save;
+pub(crate) mod unreplicated_records;

@@ -53,6 +53,12 @@ impl OffsetSpec {
     }
 }
 
+/// The replica ID of a consumer in ListOffsets.
+const CONSUMER: i32 = -1;
+
+/// The replica ID of a debugging tool, which also sees the records above the high watermark.
+const DEBUGGING: i32 = -2;
+
 /// The result of an offset lookup.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ListedOffset {
@@ -71,7 +77,20 @@ impl Admin {
         wanted: &BTreeMap<TopicPartition, OffsetSpec>,
         isolation: IsolationLevel,
     ) -> Result<BTreeMap<TopicPartition, ApiResult<ListedOffset>>, ClientError> {
-        self.at_leaders(wanted, |leader, part| self.list_offsets_at(leader, part, isolation)).await
+        let list = |leader, part| self.list_offsets_at(leader, part, isolation, CONSUMER);
+        self.at_leaders(wanted, list).await
+    }
+
+    /// Looks up the offset that the next record of each partition gets. It is above the high
+    /// watermark while records are written but not yet replicated or synced.
+    pub async fn log_end_offsets(
+        &self,
+        partitions: impl IntoIterator<Item = TopicPartition>,
+    ) -> Result<BTreeMap<TopicPartition, ApiResult<ListedOffset>>, ClientError> {
+        let wanted = partitions.into_iter().map(|it| (it, OffsetSpec::Latest)).collect();
+        let isolation = IsolationLevel::ReadUncommitted;
+        let list = |leader, part| self.list_offsets_at(leader, part, isolation, DEBUGGING);
+        self.at_leaders(&wanted, list).await
     }
 
     fn list_offsets_at(
@@ -79,6 +98,7 @@ impl Admin {
         leader: BrokerId,
         wanted: BTreeMap<TopicPartition, OffsetSpec>,
         isolation: IsolationLevel,
+        replica_id: i32,
     ) -> BoxFuture<'_, Result<BTreeMap<TopicPartition, ApiResult<ListedOffset>>, ClientError>> {
         Box::pin(async move {
             let mut topics: BTreeMap<&str, Vec<ListOffsetsPartition>> = BTreeMap::new();
@@ -90,7 +110,7 @@ impl Admin {
                 });
             }
             let request = ListOffsetsRequest {
-                replica_id: -1,
+                replica_id,
                 isolation_level: match isolation {
                     IsolationLevel::ReadUncommitted => 0,
                     IsolationLevel::ReadCommitted => 1,

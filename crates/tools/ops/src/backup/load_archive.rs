@@ -20,6 +20,7 @@ use serde::Serialize;
 
 use super::batch_writer::{BatchWriter, PartitionCursor};
 use super::retention::{ExceededLimits, ReturningRecords};
+use super::unreplicated_records::await_replication;
 use crate::backup_format::{Contents, SavedTopic, survey};
 use crate::command_error::{Failure, Outcome};
 use crate::kafka_error_messages::kafka_message;
@@ -94,7 +95,10 @@ pub async fn load(
     // A new topic is empty, and the broker may not have its metadata yet.
     let cursors = match is_new {
         true => BTreeMap::new(),
-        false => cursors(admin, &name, load).await?,
+        false => {
+            await_replication(admin, &name, monitor).await?;
+            cursors(admin, &name, load).await?
+        }
     };
     keep_records(admin, &name, contents, is_new, monitor).await?;
     let mut writer = BatchWriter::new(admin, name.clone(), cursors).await?;

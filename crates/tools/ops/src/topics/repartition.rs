@@ -25,6 +25,7 @@ use super::exclusive::{self, Erasures};
 use super::fence_reason::{FenceReason, lasting_fence};
 use super::group_positions::{self, in_use, is_share_group};
 use super::{consumer_groups, write_fence};
+use crate::backup::unreplicated_records::await_replication;
 use crate::command_error::{Failure, Outcome};
 use crate::denials::{self, Denials};
 use crate::partitioners::Partitioner;
@@ -134,7 +135,7 @@ async fn copy_records(
     if let Some(warning) = consumer_groups::hidden_groups_warning(admin, from).await? {
         monitor.note(&format!("warning: {warning}"));
     }
-    let existing = existing_ends(admin, request).await?;
+    let existing = existing_ends(admin, request, monitor).await?;
     let placement = check_keys(admin, &source, request.partitioner, monitor).await?;
 
     let ends = existing.clone().unwrap_or_else(|| (0..*partitions).map(|it| (it, 0)).collect());
@@ -336,6 +337,7 @@ async fn refuse_stateful_groups(admin: &Admin, topic: &TopicName) -> Outcome {
 async fn existing_ends(
     admin: &Admin,
     request: &RepartitionRequest,
+    monitor: &mut dyn Monitor,
 ) -> Result<Option<BTreeMap<i32, i64>>, Failure> {
     let to = &request.to;
     let count = match admin.describe_topics(std::slice::from_ref(to)).await?.remove(to) {
@@ -349,6 +351,7 @@ async fn existing_ends(
         return Err(not_a_copy(to, &format!("it has {}", plural(count, "partition"))));
     }
 
+    await_replication(admin, to, monitor).await?;
     let bounds = bounds(admin, to).await?;
     if bounds.len() < count {
         return Err(Failure::failed(format!("a partition of {to} is unavailable"))
