@@ -119,7 +119,7 @@ impl Stepper {
         self.step == Step::Closed && self.boundaries.is_some()
     }
 
-    /// Whether a commit is due, if a step is under way. Otherwise the usual interval applies.
+    /// Whether a commit is due, if a step is in progress. Otherwise the usual interval applies.
     pub(super) fn is_interrupt_due(&self, now: Monotonic) -> Option<bool> {
         (self.step != Step::Closed).then_some(now >= self.interrupt_at)
     }
