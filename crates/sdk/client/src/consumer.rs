@@ -424,7 +424,7 @@ impl Consumer {
 
     /// Returns the current positions, which [`commit`](Self::commit) would commit. Use this to
     /// commit offsets in a transaction instead.
-    pub fn next_offsets(&self) -> BTreeMap<TopicPartition, OffsetAndMetadata> {
+    pub fn next_offsets(&self) -> BTreeMap<TopicPartition, GroupOffset> {
         self.positions(|_| true)
     }
 
@@ -476,12 +476,12 @@ impl Consumer {
     /// that of [`leader_epoch_before`](Self::leader_epoch_before).
     pub async fn commit_offsets(
         &mut self,
-        offsets: &BTreeMap<TopicPartition, OffsetAndMetadata>,
+        offsets: &BTreeMap<TopicPartition, impl Clone + Into<GroupOffset>>,
     ) -> Result<(), ClientError> {
         let offsets = offsets
             .iter()
             .map(|(partition, commit)| {
-                (partition.clone(), self.with_epoch(partition, commit.clone()))
+                (partition.clone(), self.with_epoch(partition, commit.clone().into()))
             })
             .collect();
         self.group()?.commit(&offsets, self.committer()).await

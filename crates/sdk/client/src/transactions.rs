@@ -17,8 +17,9 @@ mod error;
 
 pub use error::TransactionError;
 
+use crate::admin::GroupOffset;
 use crate::client::Client;
-use crate::consumer::{GroupMetadata, OffsetAndMetadata};
+use crate::consumer::GroupMetadata;
 use crate::error::ClientError;
 use crate::producer::{
     Delivery, PartitionRegistration, Producer, ProducerConfig, ProducerIdentity, ProducerRecord,
@@ -194,7 +195,7 @@ impl TransactionalProducer {
     /// Fails if the consumer is no longer a group member, because others may have consumed further.
     pub async fn send_offsets(
         &self,
-        offsets: &BTreeMap<TopicPartition, OffsetAndMetadata>,
+        offsets: &BTreeMap<TopicPartition, impl Clone + Into<GroupOffset>>,
         group: &GroupMetadata,
     ) -> Result<(), TransactionError> {
         self.check_open()?;
@@ -203,7 +204,8 @@ impl TransactionalProducer {
         }
         self.has_participants.store(true, Ordering::Relaxed);
         let place = (self.identity, self.registration);
-        let committed = self.coordinator.commit_offsets(place, offsets, group).await;
+        let offsets = offsets.iter().map(|(at, it)| (at.clone(), it.clone().into())).collect();
+        let committed = self.coordinator.commit_offsets(place, &offsets, group).await;
         committed.map_err(|error| self.failed(error))
     }
 

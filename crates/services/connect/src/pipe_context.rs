@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use keld_client::{
-    Assignor, Client, ClientError, Consumer, ConsumerConfig, ConsumerRecord, OffsetAndMetadata,
+    Assignor, Client, ClientError, Consumer, ConsumerConfig, ConsumerRecord, GroupOffset,
     OffsetReset,
 };
 use keld_pipes::{Classes, Item, Payload, Pipe, PipeDirection, RedriveRequest};
@@ -152,7 +152,7 @@ pub(crate) fn consume(
 pub(crate) async fn committed_offsets(
     consumer: &Consumer,
     partitions: &[TopicPartition],
-) -> Result<BTreeMap<TopicPartition, OffsetAndMetadata>, ClientError> {
+) -> Result<BTreeMap<TopicPartition, GroupOffset>, ClientError> {
     let committed = consumer.committed(partitions).await?.into_iter();
     Ok(committed.filter_map(|(partition, commit)| Some((partition, commit.ok()?))).collect())
 }

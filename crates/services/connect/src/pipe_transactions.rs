@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use keld_client::{
-    Client, ClientError, GroupMetadata, OffsetAndMetadata, ProducerConfig, ProducerRecord,
+    Client, ClientError, GroupMetadata, GroupOffset, ProducerConfig, ProducerRecord,
     TransactionConfig, TransactionError, TransactionalProducer,
 };
 use keld_env::Env;
@@ -31,7 +31,7 @@ const COORDINATOR: &str = "the transaction coordinator; if topic __transaction_s
     exist, check that transaction.state.log.replication.factor does not exceed the number of brokers";
 
 /// The consumed offsets to commit with a transaction, and the group member that consumed them.
-pub(crate) type Consumed = (BTreeMap<TopicPartition, OffsetAndMetadata>, GroupMetadata);
+pub(crate) type Consumed = (BTreeMap<TopicPartition, GroupOffset>, GroupMetadata);
 
 /// A record of an aborted transaction, with the broker's reason if it rejects this record.
 pub(crate) type AbortedRecord = (ProducerRecord, Option<String>);

@@ -5,11 +5,11 @@
 
 use std::collections::BTreeMap;
 
-use keld_client::{ConsumerRecord, OffsetAndMetadata};
+use keld_client::{ConsumerRecord, GroupOffset};
 use keld_pipes::{PipeProgress, TopicOrigin};
 use keld_types::{Offset, TopicId, TopicName, TopicPartition};
 
-pub(crate) type Offsets = BTreeMap<TopicPartition, OffsetAndMetadata>;
+pub(crate) type Offsets = BTreeMap<TopicPartition, GroupOffset>;
 
 /// Formats the offset that a destination stores for a partition of the topic `topic_id`.
 ///
@@ -160,7 +160,7 @@ impl SinkPositions {
         let skippable = positions.into_iter().filter_map(|(partition, position)| {
             let committed = self.committed.get(&partition)?;
             let is_written = self.received.get(&partition).is_none_or(|it| *it <= committed.offset);
-            let commit = OffsetAndMetadata { metadata: committed.metadata.clone(), ..position };
+            let commit = GroupOffset { metadata: committed.metadata.clone(), ..position };
             (is_written && commit.offset > committed.offset).then_some((partition, commit))
         });
         skippable.collect()
@@ -224,7 +224,7 @@ mod tests {
     fn only_offsets_without_records_are_skipped() {
         let partition = TopicPartition::new(TopicName::new("t"), PartitionIndex::new(0));
         let at = |offset, metadata: &str| {
-            let commit = OffsetAndMetadata::new(Offset::new(offset), metadata);
+            let commit = GroupOffset::new(Offset::new(offset), metadata);
             Offsets::from([(partition.clone(), commit)])
         };
         let mut positions = SinkPositions::default();

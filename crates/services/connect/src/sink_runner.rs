@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use keld_client::{
-    Assignor, ClientError, Consumer, ConsumerRecord, OffsetAndMetadata, Producer, RebalanceEvent,
+    Assignor, ClientError, Consumer, ConsumerRecord, GroupOffset, Producer, RebalanceEvent,
     SharedLog,
 };
 use keld_env::Monotonic;
@@ -256,14 +256,14 @@ impl SinkRunner<'_> {
 
     /// Commits an offset to the pipe's consumer group, with a note from the sink as its metadata.
     async fn commit(&mut self, partition: TopicPartition, offset: Offset, metadata: String) {
-        self.commit_offsets([(partition, OffsetAndMetadata::new(offset, metadata))].into()).await;
+        self.commit_offsets([(partition, GroupOffset::new(offset, metadata))].into()).await;
     }
 
     /// Commits the offsets that [`Sink::settle`] returned.
     async fn commit_settled(&mut self, safe: Vec<(TopicPartition, Offset)>) {
         let with_note = |(partition, offset): (TopicPartition, Offset)| {
             let metadata = self.sink.settled_note(&partition);
-            (partition, OffsetAndMetadata::new(offset, metadata))
+            (partition, GroupOffset::new(offset, metadata))
         };
         let offsets = safe.into_iter().map(with_note).collect();
         self.commit_offsets(offsets).await;
@@ -397,7 +397,7 @@ impl SinkRunner<'_> {
         if let Some(metadata) = self.sink.undo_note(&batch.partition).await?
             && self.positions.committed_note(&batch.partition) != Some(metadata.as_str())
         {
-            let offset = OffsetAndMetadata::new(start, metadata);
+            let offset = GroupOffset::new(start, metadata);
             let offsets = Offsets::from([(batch.partition.clone(), offset)]);
             self.consumer.commit_offsets(&offsets).await?;
             self.positions.record_commit(offsets);

@@ -1,5 +1,6 @@
 //! Consumer configuration and record types.
 
+use crate::admin::GroupOffset;
 use crate::assignor::Assignor;
 use bytes::Bytes;
 use keld_record::{Header, TimestampType};
@@ -122,8 +123,20 @@ pub struct ConsumerRecord {
     pub headers: Vec<Header>,
 }
 
-/// An offset to commit, with its leader epoch and application metadata.
-pub type OffsetAndMetadata = crate::admin::GroupOffset;
+/// An offset to commit, with application metadata. A [`GroupOffset`] also names the leader epoch.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct OffsetAndMetadata {
+    /// The offset of the next record to consume.
+    pub offset: Offset,
+    /// An arbitrary string stored with the offset.
+    pub metadata: String,
+}
+
+impl From<OffsetAndMetadata> for GroupOffset {
+    fn from(commit: OffsetAndMetadata) -> Self {
+        Self::new(commit.offset, commit.metadata)
+    }
+}
 
 /// A consumer's group identity, which the coordinator checks when a transaction commits offsets.
 #[derive(Clone, PartialEq, Eq, Debug)]

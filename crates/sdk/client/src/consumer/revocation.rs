@@ -68,7 +68,7 @@ impl Consumer {
 
         let mut offsets = self.positions(|_| self.config.auto_commit);
         for (partition, commit) in chosen {
-            let commit = self.with_epoch(&partition, commit);
+            let commit = self.with_epoch(&partition, commit.into());
             offsets.insert(partition, commit);
         }
         offsets.retain(|partition, _| may_commit(partition));

@@ -4,9 +4,10 @@
 
 use super::Ending;
 use super::error::TransactionError;
+use crate::admin::GroupOffset;
 use crate::client::{Client, CoordinatorKey};
 use crate::config::in_ms;
-use crate::consumer::{GroupMetadata, OffsetAndMetadata};
+use crate::consumer::GroupMetadata;
 use crate::error::ClientError;
 use crate::producer::{PartitionRegistration, ProducerIdentity};
 use futures_util::future::BoxFuture;
@@ -126,7 +127,7 @@ impl Coordinator {
     pub(super) fn commit_offsets<'a>(
         &'a self,
         (identity, registration): (ProducerIdentity, PartitionRegistration),
-        offsets: &'a BTreeMap<TopicPartition, OffsetAndMetadata>,
+        offsets: &'a BTreeMap<TopicPartition, GroupOffset>,
         group: &'a GroupMetadata,
     ) -> BoxFuture<'a, Result<(), TransactionError>> {
         Box::pin(async move {
@@ -235,9 +236,7 @@ fn worst(codes: impl Iterator<Item = ErrorCode>) -> ErrorCode {
     codes.max_by_key(rank).unwrap_or(ErrorCode::NONE)
 }
 
-fn by_topic(
-    offsets: &BTreeMap<TopicPartition, OffsetAndMetadata>,
-) -> Vec<TxnOffsetCommitRequestTopic> {
+fn by_topic(offsets: &BTreeMap<TopicPartition, GroupOffset>) -> Vec<TxnOffsetCommitRequestTopic> {
     let mut topics: BTreeMap<&str, Vec<TxnOffsetCommitRequestPartition>> = BTreeMap::new();
     for (partition, offset) in offsets {
         let partitions = topics.entry(partition.topic.as_str()).or_default();

@@ -115,7 +115,7 @@ async fn a_commit_with_a_stale_epoch_is_retried(group: TestGroup) {
     // A subscription change advances the epoch. Brokers accept an older epoch for partitions that
     // the member owned at the time, so the commit names another one.
     let partition = TopicPartition::new(other, PartitionIndex::new(0));
-    let offset = OffsetAndMetadata::new(Offset::new(7), String::new());
+    let offset = OffsetAndMetadata { offset: Offset::new(7), metadata: String::new() };
     let offsets = BTreeMap::from([(partition, offset)]);
     let mut round = 0;
     until("ten epochs have passed", async || {

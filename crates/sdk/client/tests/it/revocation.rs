@@ -59,7 +59,7 @@ async fn hand_over(mut first: Consumer, mut second: Consumer) {
         let flushed = Arc::clone(&shared.1);
         async move {
             flushed.notified().await;
-            let offset = OffsetAndMetadata::new(Offset::new(1), "hook".to_owned());
+            let offset = OffsetAndMetadata { offset: Offset::new(1), metadata: "hook".to_owned() };
             partitions.into_iter().map(|it| (it, offset.clone())).collect::<BTreeMap<_, _>>()
         }
     });

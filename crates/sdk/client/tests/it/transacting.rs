@@ -84,8 +84,10 @@ async fn write(producer: &TransactionalProducer, number: usize) -> Result<(), Tr
     for i in 0..20 {
         producer.send(record(i % 2, format!("{number}"))).await?;
     }
-    let offset =
-        OffsetAndMetadata::new(Offset::new(i64::try_from(number).expect("small")), String::new());
+    let offset = OffsetAndMetadata {
+        offset: Offset::new(i64::try_from(number).expect("small")),
+        metadata: String::new(),
+    };
     let input = TopicPartition::new(TopicName::new("input"), PartitionIndex::new(0));
     let group = GroupMetadata::standalone(GroupId::new("g"));
     producer.send_offsets(&BTreeMap::from([(input, offset)]), &group).await

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use keld_client::{Consumer, ConsumerConfig, OffsetAndMetadata, ProducerRecord};
+use keld_client::{Consumer, ConsumerConfig, GroupOffset, ProducerRecord};
 use keld_pipes::{OriginalRecord, RedriveRequest, TOPIC};
 use keld_record::Record;
 use keld_types::{GroupId, Offset, PartitionIndex, TopicName, TopicPartition};
@@ -136,7 +136,7 @@ impl<'a> Progress<'a> {
                     letters.push(Letter { record, original });
                 }
             }
-            self.round_ends.insert(at, OffsetAndMetadata::new(next, ""));
+            self.round_ends.insert(at, GroupOffset::new(next, ""));
         }
         Ok((!self.round_ends.is_empty()).then_some(letters))
     }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use keld_client::{Consumer, OffsetAndMetadata, ProducerRecord};
+use keld_client::{Consumer, GroupOffset, ProducerRecord};
 use keld_pipes::{Counts, Item};
 use keld_types::{Offset, PartitionIndex, TopicName, TopicPartition};
 
@@ -127,7 +127,7 @@ impl<'a> SinkTarget<'a> {
         // The partition's position stays where it is.
         let next = committed.as_ref().map_or(Offset::ZERO, |it| it.offset);
         let commit = |metadata| {
-            let offset = committed.clone().map(|it| OffsetAndMetadata { metadata, ..it });
+            let offset = committed.clone().map(|it| GroupOffset { metadata, ..it });
             BTreeMap::from_iter(offset.map(|it| (partition.clone(), it)))
         };
         let mut rest = &outputs[..];

@@ -1,6 +1,6 @@
 //! Follows the consumer when it moves back, because a topic was recreated or its log was truncated.
 
-use keld_client::{ConsumerRecord, OffsetAndMetadata, Rewind, RewindCause};
+use keld_client::{ConsumerRecord, GroupOffset, Rewind, RewindCause};
 use keld_types::{LeaderEpoch, Offset, TopicPartition};
 
 use super::SinkRunner;
@@ -72,7 +72,7 @@ impl SinkRunner<'_> {
             let epoch = commit.as_ref().map_or(LeaderEpoch::NONE, |it| it.leader_epoch);
             stored.push(pipe_progress::truncation(self.job, &partition, offset, epoch).await?);
             if let Some(commit) = commit.filter(|it| it.offset > offset) {
-                offsets.insert(partition, OffsetAndMetadata::new(offset, commit.metadata));
+                offsets.insert(partition, GroupOffset::new(offset, commit.metadata));
             }
         }
 

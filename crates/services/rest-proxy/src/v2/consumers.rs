@@ -400,7 +400,7 @@ pub(crate) async fn commit(request: &Request, consumers: &Consumers) -> Result<R
         let next = entry.offset.0.checked_add(1).filter(|next| *next >= 0);
         let next = next.ok_or_else(|| invalid(format!("invalid offset {}", entry.offset.0)))?;
         let metadata = entry.metadata.unwrap_or_default();
-        let commit = OffsetAndMetadata::new(Offset::new(next), metadata);
+        let commit = OffsetAndMetadata { offset: Offset::new(next), metadata };
         commits.insert(topic_partition(&entry.topic, entry.partition)?, commit);
     }
     instance.commit_offsets(&commits).await?;

@@ -359,7 +359,7 @@ impl<'a> Redrive<'a> {
             }
         };
         let commit = |offset, metadata| {
-            BTreeMap::from([(backlog.partition.clone(), OffsetAndMetadata::new(offset, metadata))])
+            BTreeMap::from([(backlog.partition.clone(), OffsetAndMetadata { offset, metadata })])
         };
         // This commit also fails if the group has given the partition to another run.
         member.commit_offsets(&commit(backlog.from, intent.to_string())).await?;

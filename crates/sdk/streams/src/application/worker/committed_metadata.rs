@@ -3,7 +3,7 @@
 use super::{Phase, Worker};
 use crate::application::offset_metadata::OffsetMetadata;
 use crate::topology_graph::Topic;
-use keld_client::OffsetAndMetadata;
+use keld_client::GroupOffset;
 use keld_types::{Offset, TopicPartition};
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ impl Worker {
     pub(super) fn with_metadata(
         &self,
         offsets: &BTreeMap<TopicPartition, Offset>,
-    ) -> BTreeMap<TopicPartition, OffsetAndMetadata> {
+    ) -> BTreeMap<TopicPartition, GroupOffset> {
         let mut committed = BTreeMap::new();
         for (id, work) in &self.tasks {
             let Phase::Running(task, counted) = &work.phase else { continue };
@@ -38,7 +38,7 @@ impl Worker {
                 };
 
                 let leader_epoch = self.consumer.leader_epoch_before(partition, offset);
-                let entry = OffsetAndMetadata { offset, leader_epoch, metadata: metadata.encode() };
+                let entry = GroupOffset { offset, leader_epoch, metadata: metadata.encode() };
                 committed.insert(partition.clone(), entry);
             }
         }
@@ -46,10 +46,7 @@ impl Worker {
     }
 
     /// Call once the transaction with `committed` has been committed.
-    pub(super) fn note_committed(
-        &mut self,
-        committed: &BTreeMap<TopicPartition, OffsetAndMetadata>,
-    ) {
+    pub(super) fn note_committed(&mut self, committed: &BTreeMap<TopicPartition, GroupOffset>) {
         for (id, work) in &mut self.tasks {
             for partition in work.inputs.partitions() {
                 if let Some(offset) = committed.get(partition) {

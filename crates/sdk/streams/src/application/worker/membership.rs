@@ -7,8 +7,8 @@ use crate::application::settings::GroupProtocol;
 use crate::application::topic_layout::TaskId;
 use keld_client::{
     Admin, Assignor, Client, ClientError, Consumer, ConsumerConfig, ConsumerRecord, GroupMetadata,
-    OffsetAndMetadata, OffsetReset, RebalanceEvent, StreamsMember, StreamsMemberConfig,
-    StreamsTasks, TaskIds, parse_addresses,
+    GroupOffset, OffsetReset, RebalanceEvent, StreamsMember, StreamsMemberConfig, StreamsTasks,
+    TaskIds, parse_addresses,
 };
 use keld_types::{ErrorCode, GroupId, IsolationLevel, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
@@ -154,7 +154,7 @@ fn refused(error: ClientError, reset_advice: &str) -> WorkerError {
 async fn is_overtaken(
     client: &Client,
     group: GroupId,
-    positions: &BTreeMap<TopicPartition, OffsetAndMetadata>,
+    positions: &BTreeMap<TopicPartition, GroupOffset>,
 ) -> Result<bool, ClientError> {
     let config = ConsumerConfig {
         group: Some(group.clone()),

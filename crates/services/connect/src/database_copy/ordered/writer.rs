@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures_util::FutureExt as _;
 use futures_util::future::try_join;
-use keld_client::{Admin, OffsetAndMetadata, OffsetSpec, SharedLog};
+use keld_client::{Admin, GroupOffset, OffsetSpec, SharedLog};
 use keld_types::{LeaderEpoch, Offset, TopicPartition};
 use tokio::sync::watch;
 
@@ -166,7 +166,7 @@ impl<'a> OrderedWriter<'a> {
             let topic_id = self.topics.get(&at.topic).map_or("", |(id, _)| id.as_str());
             let metadata = position_note(topic_id, self.sink.stored(&at));
             let leader_epoch = epochs.get(&at).copied().unwrap_or(LeaderEpoch::NONE);
-            (at, OffsetAndMetadata { offset, leader_epoch, metadata })
+            (at, GroupOffset { offset, leader_epoch, metadata })
         };
         if let Some(commits) = self.commits {
             commits.send_replace(positions.into_iter().map(commit).collect());
@@ -180,7 +180,7 @@ async fn follow_truncation(
     job: &PipeContext,
     origins: &TopicOrigins,
     partition: &TopicPartition,
-    commit: &mut OffsetAndMetadata,
+    commit: &mut GroupOffset,
 ) -> Result<(), PipeError> {
     let client = &job.worker.client;
     let current = client

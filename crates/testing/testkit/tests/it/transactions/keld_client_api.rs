@@ -94,7 +94,7 @@ async fn copy(client: Client) {
         if round % 3 == 0 {
             producer.abort().await.expect("aborted");
             for (partition, offset) in &before {
-                let keld_client::OffsetAndMetadata { offset, .. } = offset;
+                let keld_client::GroupOffset { offset, .. } = offset;
                 source.seek(partition, *offset).expect("assigned");
             }
         } else {

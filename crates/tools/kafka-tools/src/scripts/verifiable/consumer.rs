@@ -152,7 +152,7 @@ fn received(
         summary["minOffset"] = json!(first.offset.get());
         summary["maxOffset"] = json!(last.offset.get());
         summaries.push(summary);
-        let next = OffsetAndMetadata::new(last.offset.next(), String::new());
+        let next = OffsetAndMetadata { offset: last.offset.next(), metadata: String::new() };
         offsets.insert(first.partition.clone(), next);
     }
     let event = json!({ "count": records.len(), "partitions": summaries });
