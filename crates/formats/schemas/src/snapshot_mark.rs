@@ -9,6 +9,9 @@ pub const SNAPSHOT_CONTINUES: &str = "__keld.snapshot.continues";
 /// The header that marks the `TRUNCATE` event which stands for a snapshot without rows.
 pub const SNAPSHOT_EMPTY: &str = "__keld.snapshot.empty";
 
+/// The header of a record that removes rows which only its table's name tells from the others.
+pub const SHARED: &str = "__keld.shared";
+
 /// The place of a record among the snapshots of its table.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct SnapshotMark {

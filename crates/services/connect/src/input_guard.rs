@@ -59,9 +59,10 @@ impl<'a> InputGuard<'a> {
         Ok(())
     }
 
-    /// Whether `partition` is stopped before a gap.
-    pub(crate) fn is_stopped(&self, partition: &TopicPartition) -> bool {
-        self.stopped.contains_key(partition)
+    /// Whether the pipe may commit an offset in `partition`. The next `keld pipe run` would take one
+    /// in a stopped partition for the acceptance of the gap.
+    pub(crate) fn may_commit(&self, partition: &TopicPartition) -> bool {
+        !(self.job.is_standalone && self.stopped.contains_key(partition))
     }
 
     pub(crate) fn revoke(&mut self, partitions: &[TopicPartition]) {

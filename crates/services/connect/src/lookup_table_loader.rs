@@ -15,6 +15,7 @@ use keld_pipes::{
 };
 use keld_record::{Header, RecordError};
 use keld_schemas::Schema;
+use keld_schemas::snapshot_mark::SHARED;
 use keld_transport::timer;
 use keld_types::{IsolationLevel, Offset, TopicId, TopicName, TopicPartition};
 use parking_lot::RwLock;
@@ -48,6 +49,11 @@ pub(crate) enum LookupError {
     NoSchema(String),
     #[error("subject {0} of `convert`: {1}")]
     Rule(String, keld_schemas::UnexecutedRule),
+    #[error(
+        "topic {0} has several tables, of which one was emptied or replaced, and `enrich` cannot \
+         tell their rows apart: give each table its own topic"
+    )]
+    Shared(TopicName),
     #[error("{0}: {1}")]
     Damaged(TopicPartition, RecordError),
     #[error(transparent)]
@@ -69,6 +75,7 @@ impl From<LookupError> for PipeError {
             LookupError::NoTopic(_)
             | LookupError::NoSchema(_)
             | LookupError::Rule(..)
+            | LookupError::Shared(_)
             | LookupError::Full(_) => Self::config(error),
             LookupError::Damaged(..) => Self::data(error),
         }
@@ -365,6 +372,9 @@ async fn plain(
     let mut item =
         Item { topic: topic.to_string(), timestamp_ms, key, value, headers, ..Item::default() };
     item.partition = partition.get();
+    if item.header(SHARED.as_bytes()).is_some() {
+        return Err(LookupError::Shared(topic.clone()));
+    }
 
     let schema = match decoder.decode(&mut item).await? {
         Ok(schema) => schema,

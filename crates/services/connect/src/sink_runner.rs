@@ -17,8 +17,8 @@ use keld_client::{
     SharedLog,
 };
 use keld_env::Monotonic;
-use keld_pipes::Counts;
 use keld_pipes::change_event::SnapshotMark;
+use keld_pipes::{Counts, Transform};
 use keld_transport::timer;
 use keld_types::{Offset, TopicPartition};
 
@@ -77,7 +77,13 @@ pub(crate) async fn drain(
     from: &[String],
     sink: Box<dyn Sink>,
 ) -> Option<PipeError> {
-    let consumer = match consume(job, from, RECORDS_MAX, vec![Assignor::Range]) {
+    // Only a member with all partitions knows which row has a key of the `key` step.
+    let assignors =
+        match job.pipe.replaces_rows() && job.pipe.steps.iter().any(Transform::changes_key) {
+            true => vec![Assignor::Failover, Assignor::Range],
+            false => vec![Assignor::Range],
+        };
+    let consumer = match consume(job, from, RECORDS_MAX, assignors) {
         Ok(consumer) => consumer,
         Err(error) => return Some(error.into()),
     };

@@ -2,6 +2,7 @@
 //! record: whether its topic is compacted, and earlier records of its partition.
 
 mod rehearsal;
+mod written_records;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -10,8 +11,10 @@ use bytes::Bytes;
 use keld_client::{Admin, Client, ClientError, ConfigResource, ConfigResourceType};
 use keld_env::Monotonic;
 use keld_pipes::change_event::{SNAPSHOT_MISSING, SnapshotMark, snapshot_end};
-use keld_pipes::shared_topics::SHARED;
+use keld_pipes::hidden_columns::{EventColumns, HiddenColumns};
 use keld_pipes::{Carried, Item, Payload, RecordKind, StepRunner, Transform, UnknownKey};
+use keld_schemas::Schema;
+use keld_schemas::snapshot_mark::SHARED;
 use keld_types::Offset;
 
 use self::rehearsal::Rehearsal;
@@ -43,6 +46,12 @@ pub(crate) struct ConsumedSteps<'a> {
     sampled: BTreeSet<String>,
     /// A topic, its newest snapshot, and the keys that the `key` step gives that snapshot's rows.
     snapshot_keys: Option<(String, i64, BTreeSet<Bytes>)>,
+    /// For each topic, the time from which the runner knows the rows that have taken a key, and the
+    /// partitions that have shown the time from which it must.
+    owners_known: BTreeMap<String, (i64, BTreeSet<i32>)>,
+    columns: HiddenColumns,
+    /// The topics whose written records `columns` has seen.
+    columns_known: BTreeSet<String>,
     /// Whether the steps get only some records of a partition, as in a redrive.
     pub(crate) skips_records: bool,
 }
@@ -91,6 +100,9 @@ impl<'a> ConsumedSteps<'a> {
             followed: BTreeSet::new(),
             sampled: BTreeSet::new(),
             snapshot_keys: None,
+            owners_known: BTreeMap::new(),
+            columns: HiddenColumns::default(),
+            columns_known: BTreeSet::new(),
             skips_records: false,
         }
     }
@@ -99,14 +111,28 @@ impl<'a> ConsumedSteps<'a> {
     pub(crate) fn forget(&mut self) {
         self.runner = StepRunner::default();
         self.followed.clear();
+        self.owners_known.clear();
+        self.columns_known.clear();
     }
 
-    /// Applies the steps to a decoded record. An error stops the pipe before it.
+    /// Applies the steps to a record that was decoded with `schema`. An error stops the pipe before it.
     pub(crate) async fn carry(
         &mut self,
         job: &PipeContext,
         item: &mut Item,
+        schema: Option<&Schema>,
     ) -> Result<Carried, PipeError> {
+        // Protobuf leaves out a null column.
+        if job.pipe.hides_fields()
+            && !matches!(schema, Some(Schema::Protobuf(_)))
+            && let Some(columns) = EventColumns::of(item)
+        {
+            if !self.columns_known.contains(&item.topic) {
+                Box::pin(self.read_columns(job, item)).await?;
+            }
+            self.columns.check(&job.pipe.steps, columns).map_err(PipeError::config)?;
+        }
+
         let mut is_compacted = false;
         if self.places_rows && item.key.is_some() && job.pipe.keeps_rows() {
             let now = job.worker.env.clock.monotonic();
@@ -114,6 +140,9 @@ impl<'a> ConsumedSteps<'a> {
                 Some((is_compacted, read_at)) if now < *read_at + POLICY_AGE_MAX => *is_compacted,
                 _ => Box::pin(self.read_policy(job, item)).await?,
             };
+        }
+        if self.needs_owners(job, item, is_compacted) {
+            Box::pin(self.read_owners(job, item, is_compacted)).await?;
         }
         if self.skips_records {
             self.followed.clear();
@@ -192,7 +221,7 @@ impl<'a> ConsumedSteps<'a> {
                 return Ok(Outcome::Failed(DeadLetter { item, stage, reason }.into()));
             }
         };
-        let Carried { outcome, removals } = self.carry(job, &mut item).await?;
+        let Carried { outcome, removals } = self.carry(job, &mut item, schema.as_deref()).await?;
         if follows_snapshots && outcome == Ok(true) && item.header(SHARED.as_bytes()).is_some() {
             return Err(PipeError::config(format!(
                 "offset {} of partition {} empties or replaces one of several tables in its topic, and \

@@ -6,6 +6,7 @@
 //! from the committed offsets.
 
 mod former_keys;
+mod other_writers;
 mod source_order;
 
 use std::collections::BTreeMap;
@@ -14,6 +15,7 @@ use std::time::Duration;
 use keld_client::{
     Assignor, Consumer, ConsumerRecord, ProducerRecord, RebalanceEvent, RewindCause, Schemas,
 };
+use keld_pipes::change_event::SNAPSHOT;
 use keld_pipes::{Counts, Item, Options, Payload, RecordKind, StageError, Transform, TypeHeaders};
 use keld_record::Header;
 use keld_schemas::{Leaf, Readable, TypeTree};
@@ -21,6 +23,7 @@ use keld_security::acl::AclOperation;
 use keld_types::{PartitionIndex, TopicName, TopicPartition};
 
 use self::former_keys::FormerKeys;
+use self::other_writers::OtherWriters;
 use self::source_order::SourceOrder;
 use crate::dead_letters::{DeadLetter, DeadLetters};
 use crate::input_guard::InputGuard;
@@ -53,6 +56,7 @@ struct TopicCopier<'a> {
     steps: ConsumedSteps<'a>,
     to: &'a str,
     merges_tables: bool,
+    other_writers: OtherWriters<'a>,
     topics: Topics,
     decoder: RecordDecoder,
     type_headers: TypeHeaders,
@@ -128,6 +132,7 @@ impl<'a> TopicCopier<'a> {
             steps: ConsumedSteps::new(job, lookups),
             to,
             merges_tables: job.pipe.consumed_topics().count() > 1 && !job.pipe.separates_tables(),
+            other_writers: OtherWriters::new(job),
             topics: Topics::new(client, &job.permissions),
             decoder: RecordDecoder::new(client, &job.pipe, Decoding::Topic),
             type_headers: TypeHeaders::default(),
@@ -191,10 +196,7 @@ impl<'a> TopicCopier<'a> {
 
             // Offsets also advance without records, past transaction markers and aborted records.
             let mut offsets = order.offsets(consumer);
-            if self.job.is_standalone {
-                // Its next run would take a committed offset for the acceptance of the gap.
-                offsets.retain(|partition, _| !inputs.is_stopped(partition));
-            }
+            offsets.retain(|partition, _| inputs.may_commit(partition));
             former_keys.note(&records, &mut offsets);
             if records.is_empty() && (offsets.is_empty() || offsets == committed) {
                 continue;
@@ -303,8 +305,11 @@ impl<'a> TopicCopier<'a> {
 
         // Binary data may only look as if it had a schema. A step that needs JSON reports it.
         let headers = item.headers.clone();
-        let has_schema =
-            !is_untyped && matches!(self.decoder.decode(&mut item).await?, Ok(Some(_)));
+        let schema = match is_untyped {
+            true => None,
+            false => self.decoder.decode(&mut item).await?.ok().flatten(),
+        };
+        let has_schema = schema.is_some();
         item.headers = headers;
         let key_types = if item.key == key { item.key_types.clone() } else { TypeTree::Unknown };
         let types = if has_schema { TypeTree::Unknown } else { item.types.clone() };
@@ -327,7 +332,7 @@ impl<'a> TopicCopier<'a> {
             }
         };
 
-        let carried = self.steps.carry(self.job, &mut item).await?;
+        let carried = self.steps.carry(self.job, &mut item, schema.as_deref()).await?;
         for mut removal in carried.removals {
             // The readers of this topic expect the input's schema, and not JSON.
             let needs_schema = has_schema && !steps.iter().any(Transform::changes_value);
@@ -365,16 +370,21 @@ impl<'a> TopicCopier<'a> {
         mut item: Item,
         &Input { ref source, is_typed, writes_types }: &Input,
     ) -> Result<Result<Option<ProducerRecord>, Box<DeadLetter>>, PipeError> {
-        if self.merges_tables && !item.share_topic() {
-            return Ok(Ok(None));
-        }
-
         let steps = &self.job.pipe.steps;
         // A route to an input topic is refused as a loop, so only a route changes this.
         let topic = match item.topic == source.topic.as_str() {
             true => self.to.to_owned(),
             false => std::mem::take(&mut item.topic),
         };
+        let is_truncation =
+            item.key.is_none() && RecordKind::of(&item, false) == RecordKind::Truncation;
+        let is_shared = self.merges_tables
+            || (is_truncation || item.header(SNAPSHOT.as_bytes()).is_some())
+                && Box::pin(self.other_writers.share(&topic, is_truncation)).await?;
+        if is_shared && !item.share_topic() {
+            return Ok(Ok(None));
+        }
+
         // JSON without a schema gets no header just because `compute` has copied its timestamp.
         if !is_typed
             && item.types.ordinary() == TypeTree::Unknown

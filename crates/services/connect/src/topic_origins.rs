@@ -14,7 +14,11 @@ const COPIERS: ConnectorTypes = ConnectorTypes { sources: &[], sinks: &[&topic_s
 
 /// The topic-to-topic pipes of the cluster, or none if the user may not read them.
 pub(crate) async fn copiers(client: &Client) -> Result<Vec<Pipe>, ClientError> {
-    let mut store = PipeStore::without_statuses(client);
+    read_copiers(&mut PipeStore::without_statuses(client)).await
+}
+
+/// Like [`copiers`], reading only what `store` lacks.
+pub(crate) async fn read_copiers(store: &mut PipeStore) -> Result<Vec<Pipe>, ClientError> {
     match store.catch_up(Duration::ZERO).await {
         Err(error) if error.is_topic_denied() => return Ok(Vec::new()),
         outcome => outcome?,

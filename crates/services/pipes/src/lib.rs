@@ -25,6 +25,7 @@ mod event_priority_class;
 mod event_text;
 pub mod exclusions;
 mod expression;
+pub mod hidden_columns;
 mod hiding_state;
 mod input_gap;
 pub mod json_request_bodies;
@@ -106,7 +107,7 @@ pub use pipe_record::{DecimalMark, Item, LatestSchema, Payload, RecordKind, loss
 pub use redrive_request::{RedriveCounts, RedriveRequest};
 pub use schema_serializer::{FirstUnits, RegisteredSchema, StringInput};
 pub use secret_references::SecretReference;
-pub use step_runner::{Carried, StepRunner, Steps, UnknownKey};
+pub use step_runner::{Carried, OWNED_KEYS_MIN, StepRunner, Steps, UnknownKey};
 pub use stored_pipes::{Change, Counts, PipeUser, Record, State, Status, TOPIC, TopicOrigin};
 pub use table_status::{TableState, TableStatus, TableStatuses};
 pub use transform::{MatchCounts, Transform};

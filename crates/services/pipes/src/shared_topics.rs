@@ -1,6 +1,7 @@
 //! Keeps one table from removing the rows of the others in a topic that they share
 //! (`docs/design/removals.md#shared-topics`).
 
+use keld_schemas::snapshot_mark::SHARED;
 use memchr::memmem;
 
 use crate::change_event::{
@@ -9,9 +10,6 @@ use crate::change_event::{
 use crate::pipe::Pipe;
 use crate::pipe_record::{Item, RecordKind};
 use crate::transform::Transform;
-
-/// The header of a record that removes rows which only its table's name tells from the others.
-pub const SHARED: &str = "__keld.shared";
 
 impl Pipe {
     /// Whether a `filter` or `route` may keep its tables apart.

@@ -20,6 +20,7 @@ use bytes::Bytes;
 
 use self::change::Change;
 use self::key_owners::KeyOwners;
+pub use self::key_owners::OWNED_KEYS_MIN;
 use self::new_keys::NewKeys;
 use self::reach::Shape;
 use self::truncation_times::TruncationTimes;
@@ -127,14 +128,18 @@ impl StepRunner {
         };
         let mut carried = carried.inspect_err(|_| item.clone_from(&input))?;
 
-        let written = (carried.outcome == Ok(true)).then_some(&*item);
-        self.end_snapshot(steps, &input, written, &mut carried.removals);
-        if let Some(key) = written.and_then(|it| it.key.as_deref())
+        if let (Ok(true), Some(key)) = (&carried.outcome, item.key.as_deref())
             && !input.kind.is_removal()
             && steps.has(Transform::changes_key)
         {
-            self.owners.note(key, &input);
+            let is_row = input.kind != RecordKind::Event;
+            match is_row && steps.pipe.replaces_rows() && self.owners.is_overtaken(key, &input) {
+                true => carried.outcome = Ok(false),
+                false => self.owners.note(key, &input),
+            }
         }
+        let written = (carried.outcome == Ok(true)).then_some(&*item);
+        self.end_snapshot(steps, &input, written, &mut carried.removals);
         self.remember(steps, input, item, &carried)?;
         Ok(carried)
     }
@@ -159,6 +164,11 @@ impl StepRunner {
     pub fn adopt(&mut self, other: Self) {
         self.deletes.extend(other.deletes);
         self.new_keys.extend(other.new_keys);
+    }
+
+    /// Takes over only which rows `other` has seen take a key.
+    pub fn adopt_owners(&mut self, other: Self) {
+        self.owners.adopt(other.owners);
     }
 
     fn delete_before(&self, tombstone: &Item) -> Option<&Item> {
@@ -397,7 +407,12 @@ impl StepRunner {
         let of_same_row = || steps.new_key(change.same_row()?, true);
 
         let found = remembered().or_else(of_old_row).or_else(of_key);
-        let found = found.or_else(of_same_row).or_else(absent);
+        // A log of changes has no such end, and a migration may have changed the row's key.
+        let is_log = !steps.pipe.writes_topics() && !steps.pipe.replaces_rows();
+        let found = match is_log && keys.is_none() && mark.id > 0 && change.is_snapshot_row() {
+            true => found,
+            false => found.or_else(of_same_row).or_else(absent),
+        };
         let found = found.map(|key| key.filter(|key| !self.owners.is_taken(key, input)));
         found.ok_or_else(|| {
             let step = steps.pipe.steps.iter().rfind(|step| step.changes_key());

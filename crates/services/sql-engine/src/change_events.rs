@@ -7,8 +7,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use datafusion::arrow::array::AsArray as _;
-use keld_record::Record;
+use keld_record::{Header, Record};
 use keld_schemas::change_event::{ChangeEvent, ChangeKind, source_lsn};
+use keld_schemas::snapshot_mark::SHARED;
 pub use keld_schemas::snapshot_mark::SnapshotMark;
 pub use keld_schemas::unchanged_toast::may_have_unchanged_binary;
 use serde::de::IgnoredAny;
@@ -21,8 +22,24 @@ use crate::table::{Metadata, RowSource, TableSpec};
 pub fn is_truncation(table: &TableSpec, schemas: &Arc<SchemaCache>, record: &Record) -> bool {
     table.is_debezium
         && record.key.is_none()
+        && !is_shared(record)
         && read_event(table, schemas, record, |event| Some(event.kind == ChangeKind::Truncate))
             .unwrap_or(false)
+}
+
+fn is_shared(record: &Record) -> bool {
+    Header::last_value(&record.headers, SHARED).is_some()
+}
+
+/// Why `latest()` cannot use `record`, which has no key.
+pub fn keyless_reason(record: &Record) -> &'static str {
+    match is_shared(record) {
+        true => {
+            "the record empties or replaces one of several tables in its topic, and latest() cannot \
+             tell their rows apart: give each table its own topic"
+        }
+        false => "the record has no key, which latest() needs",
+    }
 }
 
 /// The fields of the row that the change event `record` writes, and whether each is null. Its schemas

@@ -12,9 +12,6 @@ use crate::corrections::Corrections;
 use crate::envelope;
 use crate::types::{Column, ColumnType, FieldEncoding};
 
-/// Why a record without a key is a bad record for `latest()`.
-pub const NO_KEY: &str = "the record has no key, which latest() needs";
-
 /// The tables of a statement, by the name that it uses for each.
 pub type Tables = BTreeMap<String, Arc<TableSpec>>;
 

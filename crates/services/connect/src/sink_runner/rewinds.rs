@@ -40,7 +40,9 @@ impl SinkRunner<'_> {
         // An offset of the old topic may have been committed since, and the flush below can fail.
         self.positions.forget(partitions);
         for partition in partitions {
-            self.commit(partition.clone(), Offset::ZERO, String::new()).await;
+            if self.inputs.may_commit(partition) {
+                self.commit(partition.clone(), Offset::ZERO, String::new()).await;
+            }
         }
 
         let _wait = self.wait_for_sink();

@@ -42,6 +42,12 @@ impl Pipe {
         }
     }
 
+    /// Whether the sink itself keeps one row for each key.
+    pub fn replaces_rows(&self) -> bool {
+        matches!(&self.way, PipeDirection::Out { kind, .. }
+            if matches!(kind.name, "postgres" | "table" | "opensearch") && self.keeps_rows())
+    }
+
     /// Whether `route` changes where a record ends.
     pub(super) fn follows_routes(&self) -> bool {
         let PipeDirection::Out { kind, options, .. } = &self.way else { return true };

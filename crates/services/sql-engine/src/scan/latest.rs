@@ -14,8 +14,9 @@ use super::removals::Removals;
 use super::snapshot_end::{self, SourceBoundary};
 use super::{Key, RangeReader, Scan, TrackedReader};
 use crate::change_events::is_replaced;
+use crate::change_events::keyless_reason;
 use crate::decode::RecordDecoder;
-use crate::table::{NO_KEY, TableSpec};
+use crate::table::TableSpec;
 use crate::{ErrorKind, OffsetRange, Result, StatementContext, lost_rows};
 
 /// The memory of a map entry and its allocations, besides the record's data.
@@ -60,7 +61,11 @@ pub(super) async fn newest_records(
                     let Some(key) = decoder.key(&record) else {
                         if !is_replaced(&record, scan.table.snapshot) {
                             let offset = record.offset.get();
-                            scan.context.bad_record(&range.partition, offset, NO_KEY)?;
+                            scan.context.bad_record(
+                                &range.partition,
+                                offset,
+                                keyless_reason(&record),
+                            )?;
                         }
                         continue;
                     };

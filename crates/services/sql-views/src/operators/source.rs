@@ -9,10 +9,12 @@ use bytes::Bytes;
 use datafusion::arrow::datatypes::SchemaRef;
 use keld_client::Offset;
 use keld_record::Record;
-use keld_sql_engine::change_events::{is_replaced, is_truncation, lost_value, snapshot_mark};
+use keld_sql_engine::change_events::{
+    is_replaced, is_truncation, keyless_reason, lost_value, snapshot_mark,
+};
 use keld_sql_engine::decode::{RecordDecoder, TypeSearch, Widening};
 use keld_sql_engine::definitions::View;
-use keld_sql_engine::table::{NO_KEY, RowSource, TableSpec};
+use keld_sql_engine::table::{RowSource, TableSpec};
 use keld_sql_engine::{
     ErrorKind, OffsetRange, RangeReader, Result, StatementContext, TopicSnapshot, load_source_table,
 };
@@ -222,7 +224,9 @@ impl TopicSource {
                 let is_replaced =
                     self.table.follows_snapshots() && is_replaced(record, self.table.snapshot);
                 let key = decoder.key(record).or(is_replaced.then_some("".into()));
-                keys.push(key.ok_or_else(|| ErrorKind::Data.error(NO_KEY))?.into_owned());
+                keys.push(
+                    key.ok_or_else(|| ErrorKind::Data.error(keyless_reason(record)))?.into_owned(),
+                );
                 if is_replaced {
                     continue;
                 }
