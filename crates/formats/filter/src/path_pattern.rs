@@ -60,6 +60,9 @@ impl PathPattern {
 
     /// The indexes that the wildcards can stand for in `value`. Without wildcards, one empty list.
     pub fn items(&self, value: &Value) -> Vec<Vec<usize>> {
+        if !self.has_wildcard() {
+            return vec![Vec::new()];
+        }
         let mut found = vec![(Vec::<usize>::new(), value)];
         for path in self.arrays() {
             let mut inner = Vec::new();

@@ -37,7 +37,7 @@ pub use framing::{
     TypedJson, VALUE_SCHEMA_HEADER, is_json_object,
 };
 pub use logical_type::{LogicalType, TimeUnit, convert_count};
-pub use node::{Node, NodeMut, Readable, TimeValue};
+pub use node::{Node, NodeMut, Readable, TimeValue, field_of};
 pub use registry_record::REFERENCES_MAX;
 pub use schema_guid::schema_guid;
 pub use schemaless::{FormatError, SchemalessFormat};

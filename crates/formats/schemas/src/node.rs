@@ -13,6 +13,19 @@ use crate::{BinaryForm, Leaf, LogicalType, SchemaId, Segment, TimeUnit, TypeTree
 
 const SECOND_NS: i128 = 1_000_000_000;
 
+/// Up to this many names are compared in less time than one is hashed.
+const SCANNED_FIELDS_MAX: usize = 16;
+
+/// Like [`Value::get`], without a hash for a small object.
+#[inline]
+pub fn field_of<'a>(value: &'a Value, name: &str) -> Option<&'a Value> {
+    let fields = value.as_object()?;
+    if fields.len() > SCANNED_FIELDS_MAX {
+        return fields.get(name);
+    }
+    fields.iter().find(|(own, _)| *own == name).map(|(_, field)| field)
+}
+
 /// A key, a value or a part of one, with its types.
 #[derive(Clone, Copy, Debug)]
 pub struct Node<'a> {
@@ -61,7 +74,7 @@ impl<'a> Node<'a> {
     /// The field `name` of an object.
     #[inline]
     pub fn field(self, name: &str) -> Option<Self> {
-        Some(Self { value: self.value.get(name)?, types: self.types.field(name) })
+        Some(Self { value: field_of(self.value, name)?, types: self.types.field(name) })
     }
 
     /// The item of an array at `index`.

@@ -159,7 +159,7 @@ pub(crate) async fn committed_offsets(
 
 pub(crate) fn consumed_item(record: ConsumerRecord) -> Item {
     Item {
-        topic: record.partition.topic.to_string(),
+        topic: record.partition.topic.as_str().to_owned(),
         partition: record.partition.partition.get(),
         offset: record.offset.get(),
         timestamp_ms: record.timestamp,

@@ -320,6 +320,7 @@ impl SinkRunner<'_> {
     async fn carry(&mut self, mut batch: Batch) -> Result<bool, PipeError> {
         let start = batch.items.first().map_or(batch.next, |item| Offset::new(item.offset));
         let (mut dead_letters, mut filtered) = (Vec::new(), Vec::new());
+        self.steps.begin_batch(self.job);
         for item in std::mem::take(&mut batch.items) {
             self.slice.yield_if_over(&*self.job.worker.env.clock).await;
 

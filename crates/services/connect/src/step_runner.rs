@@ -38,6 +38,9 @@ pub(crate) struct ConsumedSteps<'a> {
     units: JsonUnits,
     /// Whether the pipe has a `filter`, `route` or `key` step.
     places_rows: bool,
+    changes_key: bool,
+    hides_fields: bool,
+    keeps_rows: bool,
     /// Whether each topic is compacted, and when that was read.
     policies: BTreeMap<String, (bool, Monotonic)>,
     /// The partitions in which the runner has seen the record before each tombstone.
@@ -96,6 +99,9 @@ impl<'a> ConsumedSteps<'a> {
             runner: StepRunner::default(),
             units: JsonUnits::default(),
             places_rows: job.pipe.steps.iter().any(Transform::places_rows),
+            changes_key: job.pipe.steps.iter().any(Transform::changes_key),
+            hides_fields: job.pipe.hides_fields(),
+            keeps_rows: job.pipe.keeps_rows(),
             policies: BTreeMap::new(),
             followed: BTreeSet::new(),
             sampled: BTreeSet::new(),
@@ -105,6 +111,12 @@ impl<'a> ConsumedSteps<'a> {
             columns_known: BTreeSet::new(),
             skips_records: false,
         }
+    }
+
+    /// Call it before each batch of records, so that they see a recent `cleanup.policy`.
+    pub(crate) fn begin_batch(&mut self, job: &PipeContext) {
+        let now = job.worker.env.clock.monotonic();
+        self.policies.retain(|_, (_, read_at)| now < *read_at + POLICY_AGE_MAX);
     }
 
     /// Discards what earlier records have shown, because another node may read the next ones.
@@ -123,7 +135,7 @@ impl<'a> ConsumedSteps<'a> {
         schema: Option<&Schema>,
     ) -> Result<Carried, PipeError> {
         // Protobuf leaves out a null column.
-        if job.pipe.hides_fields()
+        if self.hides_fields
             && !matches!(schema, Some(Schema::Protobuf(_)))
             && let Some(columns) = EventColumns::of(item)
         {
@@ -134,14 +146,13 @@ impl<'a> ConsumedSteps<'a> {
         }
 
         let mut is_compacted = false;
-        if self.places_rows && item.key.is_some() && job.pipe.keeps_rows() {
-            let now = job.worker.env.clock.monotonic();
+        if self.places_rows && self.keeps_rows && item.key.is_some() {
             is_compacted = match self.policies.get(&item.topic) {
-                Some((is_compacted, read_at)) if now < *read_at + POLICY_AGE_MAX => *is_compacted,
-                _ => Box::pin(self.read_policy(job, item)).await?,
+                Some((is_compacted, _)) => *is_compacted,
+                None => Box::pin(self.read_policy(job, item)).await?,
             };
         }
-        if self.needs_owners(job, item, is_compacted) {
+        if self.changes_key && self.needs_owners(item, is_compacted) {
             Box::pin(self.read_owners(job, item, is_compacted)).await?;
         }
         if self.skips_records {
@@ -161,15 +172,13 @@ impl<'a> ConsumedSteps<'a> {
         }
 
         if item.value == Payload::Nothing
-            && job.pipe.hides_fields()
+            && self.hides_fields
             && self.sampled.insert(item.topic.clone())
         {
             Box::pin(Rehearsal::new(job, self.lookups, is_compacted).sample(&item.topic)).await?;
         }
 
-        let is_missing = self.places_rows
-            && item.header(SNAPSHOT_MISSING.as_bytes()).is_some()
-            && job.pipe.steps.iter().any(Transform::changes_key);
+        let is_missing = self.changes_key && item.header(SNAPSHOT_MISSING.as_bytes()).is_some();
         if is_missing {
             Box::pin(self.read_snapshot_keys(job, item, is_compacted)).await?;
         }

@@ -12,6 +12,7 @@ mod source_order;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use bytes::Bytes;
 use keld_client::{
     Assignor, Consumer, ConsumerRecord, ProducerRecord, RebalanceEvent, RewindCause, Schemas,
 };
@@ -54,7 +55,7 @@ struct TopicCopier<'a> {
     job: &'a PipeContext,
     lookups: &'a Lookups,
     steps: ConsumedSteps<'a>,
-    to: &'a str,
+    to: TopicName,
     merges_tables: bool,
     other_writers: OtherWriters<'a>,
     topics: Topics,
@@ -67,8 +68,8 @@ struct TopicCopier<'a> {
 struct NeedsAllPartitions;
 
 /// The partition and typing of a consumed record, which all its outputs share.
-struct Input {
-    source: TopicPartition,
+struct Input<'a> {
+    source: &'a TopicPartition,
     /// Whether its value has a header with its types.
     is_typed: bool,
     writes_types: bool,
@@ -124,13 +125,13 @@ pub(crate) async fn write_again(
 }
 
 impl<'a> TopicCopier<'a> {
-    fn new(job: &'a PipeContext, lookups: &'a Lookups, to: &'a str) -> Self {
+    fn new(job: &'a PipeContext, lookups: &'a Lookups, to: &str) -> Self {
         let client = &job.worker.client;
         Self {
             job,
             lookups,
             steps: ConsumedSteps::new(job, lookups),
-            to,
+            to: TopicName::new(to),
             merges_tables: job.pipe.consumed_topics().count() > 1 && !job.pipe.separates_tables(),
             other_writers: OtherWriters::new(job),
             topics: Topics::new(client, &job.permissions),
@@ -220,53 +221,62 @@ impl<'a> TopicCopier<'a> {
         consumed: &Consumed,
     ) -> Result<(), PipeError> {
         let mut counts: BTreeMap<TopicName, Counts> = BTreeMap::new();
-        // The input partition and offset of each sent record.
-        let mut origins: Vec<(TopicPartition, i64)> = Vec::new();
+        // The input partition of each run of records, and each sent record's run and offset.
+        let mut sources: Vec<TopicPartition> = Vec::new();
+        let mut origins: Vec<(usize, i64)> = Vec::with_capacity(records.len());
         let mut outputs = Vec::with_capacity(records.len());
+        let mut removals = Vec::new();
         let mut slice = TimeSlice::default();
-        for record in records {
-            slice.yield_if_over(&*self.job.worker.env.clock).await;
+        let clock = &*self.job.worker.env.clock;
+        self.steps.begin_batch(self.job);
 
-            let origin = (record.partition.clone(), record.offset.get());
-            let counts = counts.entry(origin.0.topic.clone()).or_default();
-            let mut removals = Vec::new();
-            let transformed = self.transform(record, &mut removals).await?;
-            origins.extend(removals.iter().map(|_| origin.clone()));
-            outputs.append(&mut removals);
-            let output = match transformed {
-                Ok(Some(output)) => {
-                    counts.written += 1;
-                    output
+        let mut records = records.into_iter().peekable();
+        while let Some(source) = records.peek().map(|it| it.partition.clone()) {
+            let counts = counts.entry(source.topic.clone()).or_default();
+            while let Some(record) = records.next_if(|it| it.partition == source) {
+                if slice.is_due(record.value.as_ref().map_or(0, Bytes::len)) {
+                    slice.yield_if_over(clock).await;
                 }
-                Ok(None) => {
-                    counts.filtered += 1;
-                    continue;
+
+                let offset = record.offset.get();
+                let transformed = self.transform(record, &source, &mut removals).await?;
+                outputs.append(&mut removals);
+                match transformed {
+                    Ok(Some(output)) => {
+                        counts.written += 1;
+                        outputs.push(output);
+                    }
+                    Ok(None) => counts.filtered += 1,
+                    Err(letter) => {
+                        counts.errors += 1;
+                        outputs.push(Box::pin(self.dead_letter(*letter, &source, offset)).await?);
+                    }
                 }
-                Err(letter) => {
-                    counts.errors += 1;
-                    self.dead_letter(*letter, &origin).await?
-                }
-            };
-            outputs.push(output);
-            origins.push(origin);
+                origins.resize(outputs.len(), (sources.len(), offset));
+            }
+            sources.push(source);
         }
 
         // The transaction begins only now, so that slow transforms do not use up its timeout.
         transactions.begin()?;
         for output in outputs {
-            slice.yield_if_over(&*self.job.worker.env.clock).await;
+            if slice.is_due(output.value.as_ref().map_or(0, Bytes::len)) {
+                slice.yield_if_over(clock).await;
+            }
             transactions.send(output).await?;
         }
         if let Some(aborted) = transactions.commit(Some(consumed)).await? {
             self.topics.forget();
             let mut corrected = Vec::with_capacity(aborted.len());
-            for ((record, reason), origin) in aborted.into_iter().zip(&origins) {
+            for ((record, reason), (run, offset)) in aborted.into_iter().zip(origins) {
                 corrected.push(match reason {
                     Some(reason) if record.topic.as_str() != self.job.pipe.errors => {
-                        let counts = counts.entry(origin.0.topic.clone()).or_default();
+                        let source = &sources[run];
+                        let counts = counts.entry(source.topic.clone()).or_default();
                         counts.written = counts.written.saturating_sub(1);
                         counts.errors += 1;
-                        self.dead_letter(DeadLetter::rejected(record, reason), origin).await?
+                        self.dead_letter(DeadLetter::rejected(record, reason), source, offset)
+                            .await?
                     }
                     _ => record,
                 });
@@ -285,11 +295,14 @@ impl<'a> TopicCopier<'a> {
     async fn transform(
         &mut self,
         record: ConsumerRecord,
+        source: &TopicPartition,
         removals: &mut Vec<ProducerRecord>,
     ) -> Result<Result<Option<ProducerRecord>, Box<DeadLetter>>, PipeError> {
         let steps = &self.job.pipe.steps;
-        let source = record.partition.clone();
-        let (key, value) = (record.key.clone(), record.value.clone());
+        let changes_key = steps.iter().any(Transform::changes_key);
+        let changes_value = steps.iter().any(Transform::changes_value);
+        let key = record.key.clone();
+        let value = if changes_value { None } else { record.value.clone() };
         let mut item = consumed_item(record);
         let is_untyped = !steps.is_empty() && is_untyped_json(&item);
         item.is_inspected = is_untyped;
@@ -300,7 +313,7 @@ impl<'a> TopicCopier<'a> {
         let input = Input { source, is_typed, writes_types };
         if steps.is_empty() {
             self.decoder.types.apply(&mut item, writes_types).await?;
-            return self.place(item, &input).await;
+            return self.place(&mut item, &input).await;
         }
 
         // Binary data may only look as if it had a schema. A step that needs JSON reports it.
@@ -317,14 +330,16 @@ impl<'a> TopicCopier<'a> {
         // A key or value that no transform changes keeps its bytes, and so its schema.
         let restore = |item: &mut Item| {
             let is_key_hidden = item.hidden_key.is_some() || item.key.is_none();
-            if !is_key_hidden && !steps.iter().any(Transform::changes_key) {
-                item.key.clone_from(&key);
+            if !is_key_hidden && !changes_key {
+                if item.key != key {
+                    item.key.clone_from(&key);
+                }
                 item.key_types.clone_from(&key_types);
             } else {
                 item.headers.retain(|(name, _)| name != Schemas::KEY_HEADER);
             }
             let is_built = item.is_derived && item.kind != RecordKind::Truncation;
-            if is_built || steps.iter().any(Transform::changes_value) {
+            if is_built || changes_value {
                 item.headers.retain(|(name, _)| name != Schemas::VALUE_HEADER);
             } else {
                 item.value = value.clone().map_or(Payload::Nothing, Payload::Bytes);
@@ -335,14 +350,14 @@ impl<'a> TopicCopier<'a> {
         let carried = self.steps.carry(self.job, &mut item, schema.as_deref()).await?;
         for mut removal in carried.removals {
             // The readers of this topic expect the input's schema, and not JSON.
-            let needs_schema = has_schema && !steps.iter().any(Transform::changes_value);
+            let needs_schema = has_schema && !changes_value;
             if needs_schema && removal.kind == RecordKind::Delete && removal.key.is_some() {
                 removal.value = Payload::Nothing;
             }
             if removal.kind != RecordKind::SnapshotEnd {
                 restore(&mut removal);
             }
-            let placed = Box::pin(self.place(removal, &input)).await?;
+            let placed = Box::pin(self.place(&mut removal, &input)).await?;
             let Some(removal) = placed.map_err(|letter| rejected_removal(&letter))? else {
                 continue;
             };
@@ -360,27 +375,27 @@ impl<'a> TopicCopier<'a> {
         if let Err(StageError { stage, error }) = carried.outcome {
             return Ok(Err(DeadLetter { item, stage, reason: error.to_string() }.into()));
         }
-        self.place(item, &input).await
+        self.place(&mut item, &input).await
     }
 
     /// Builds the record for a transformed `item`, and creates its topic if that is missing. The
     /// inner error is for a record that the topic would reject.
     async fn place(
         &mut self,
-        mut item: Item,
-        &Input { ref source, is_typed, writes_types }: &Input,
+        item: &mut Item,
+        &Input { source, is_typed, writes_types }: &Input<'_>,
     ) -> Result<Result<Option<ProducerRecord>, Box<DeadLetter>>, PipeError> {
         let steps = &self.job.pipe.steps;
         // A route to an input topic is refused as a loop, so only a route changes this.
         let topic = match item.topic == source.topic.as_str() {
-            true => self.to.to_owned(),
-            false => std::mem::take(&mut item.topic),
+            true => self.to.clone(),
+            false => TopicName::new(item.topic.as_str()),
         };
         let is_truncation =
-            item.key.is_none() && RecordKind::of(&item, false) == RecordKind::Truncation;
+            item.key.is_none() && RecordKind::of(item, false) == RecordKind::Truncation;
         let is_shared = self.merges_tables
             || (is_truncation || item.header(SNAPSHOT.as_bytes()).is_some())
-                && Box::pin(self.other_writers.share(&topic, is_truncation)).await?;
+                && Box::pin(self.other_writers.share(topic.as_str(), is_truncation)).await?;
         if is_shared && !item.share_topic() {
             return Ok(Ok(None));
         }
@@ -397,24 +412,24 @@ impl<'a> TopicCopier<'a> {
         if self.job.pipe.uses_logical_types
             && item.types.has(Leaf::is_binary_decimal)
             && steps.iter().any(Transform::changes_value)
-            && !has_wrapper(&item)
+            && !has_wrapper(item)
             && let Ok(mut root) = item.node_mut()
         {
             root.make_readable(Readable::Decimals);
         }
         if writes_types {
-            self.type_headers.write(&mut item);
-        } else if item.types.has(Leaf::is_binary_decimal) && !has_wrapper(&item) {
+            self.type_headers.write(item);
+        } else if item.types.has(Leaf::is_binary_decimal) && !has_wrapper(item) {
             self.job.report.matches.warn(0, UNTYPED_DECIMALS);
         }
 
-        self.job.permissions.check(AclOperation::Write, &topic)?;
-        let limits = match self.topics.limits(&topic) {
+        self.job.permissions.check(AclOperation::Write, topic.as_str())?;
+        let limits = match self.topics.limits(topic.as_str()) {
             Some(limits) => limits,
-            None => self.topics.ensure_like(&topic, &source.topic).await?,
+            None => Box::pin(self.topics.ensure_like(topic.as_str(), &source.topic)).await?,
         };
-        self.job.pipe.check_key(&item, limits.is_compacted).map_err(PipeError::config)?;
-        let output = self.output(TopicName::new(topic), item, source.partition);
+        self.job.pipe.check_key(item, limits.is_compacted).map_err(PipeError::config)?;
+        let output = self.output(topic, item, source.partition);
         Ok(match self.topics.violation(limits, &output).await {
             None => Ok(Some(output)),
             Some(reason) => Err(DeadLetter::rejected(output, reason).into()),
@@ -424,7 +439,7 @@ impl<'a> TopicCopier<'a> {
     /// Builds the output record for `item`, which was consumed from the partition `input`. A keyed
     /// record is partitioned by its key. A record without a key goes to `input` modulo the
     /// partition count, which preserves the order of such records.
-    fn output(&self, topic: TopicName, item: Item, input: PartitionIndex) -> ProducerRecord {
+    fn output(&self, topic: TopicName, item: &mut Item, input: PartitionIndex) -> ProducerRecord {
         let partition = item.key.is_none().then(|| {
             let count = self.job.worker.client.metadata().topics.get(&topic)?.partitions.len();
             input.get().checked_rem(i32::try_from(count).ok()?).map(PartitionIndex::new)
@@ -434,15 +449,16 @@ impl<'a> TopicCopier<'a> {
             topic,
             timestamp: Some(item.timestamp_ms).filter(|timestamp| *timestamp >= 0),
             value: item.bytes(),
-            key: item.key,
-            headers: item.headers.into_iter().map(|(key, value)| Header { key, value }).collect(),
+            key: item.key.take(),
+            headers: item.headers.drain(..).map(|(key, value)| Header { key, value }).collect(),
         }
     }
 
     async fn dead_letter(
         &mut self,
         mut letter: DeadLetter,
-        (input, offset): &(TopicPartition, i64),
+        input: &TopicPartition,
+        offset: i64,
     ) -> Result<ProducerRecord, PipeError> {
         if letter.stage == "produce"
             && RecordKind::of(&letter.item, false) == RecordKind::Truncation
@@ -450,7 +466,7 @@ impl<'a> TopicCopier<'a> {
             return Err(rejected_removal(&letter));
         }
         letter.item.topic = input.topic.to_string();
-        (letter.item.partition, letter.item.offset) = (input.partition.get(), *offset);
+        (letter.item.partition, letter.item.offset) = (input.partition.get(), offset);
         let (pipe, class) = (&self.job.pipe, self.job.classes.borrow().strictest());
         let limits = self.topics.dead_letter_limits(&pipe.errors, &class).await?;
         Box::pin(self.letters.of_consumed(letter, limits.record_bytes_max)).await

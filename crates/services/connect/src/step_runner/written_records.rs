@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use keld_client::{Admin, OffsetSpec};
 use keld_pipes::change_event::payload;
 use keld_pipes::hidden_columns::EventColumns;
-use keld_pipes::{Item, OWNED_KEYS_MIN, RecordKind, Transform};
+use keld_pipes::{Item, OWNED_KEYS_MIN, RecordKind};
 use keld_types::TopicPartition;
 
 use super::ConsumedSteps;
@@ -40,16 +40,14 @@ async fn positions(
 
 impl ConsumedSteps<'_> {
     /// Whether a written row may have taken a key that `item` gives up, without the runner knowing.
-    pub(super) fn needs_owners(&self, job: &PipeContext, item: &Item, is_compacted: bool) -> bool {
+    pub(super) fn needs_owners(&self, item: &Item, is_compacted: bool) -> bool {
         let is_known = |(since_ms, partitions): &(i64, BTreeSet<i32>)| {
             *since_ms <= item.timestamp_ms || partitions.contains(&item.partition)
         };
-        self.places_rows
+        self.keeps_rows
             && !self.skips_records
-            && job.pipe.steps.iter().any(Transform::changes_key)
             && item.key.is_some()
             && !self.owners_known.get(&item.topic).is_some_and(is_known)
-            && job.pipe.keeps_rows()
             && RecordKind::of(item, is_compacted) != RecordKind::Event
     }
 

@@ -7,7 +7,7 @@ use keld_filter::{InvalidCondition, JsonPathError};
 use regex::{Captures, Regex};
 
 /// The character that replaces each hidden character.
-const MASK: char = '*';
+const MASK: &str = "*";
 
 #[derive(Clone, Debug)]
 pub(super) struct Mask {
@@ -131,7 +131,7 @@ pub(super) fn masked(text: &str, keep: usize) -> String {
     let (head, kept) = text.split_at(kept_from);
     let hidden = if head.is_ascii() { head.len() } else { head.chars().count() };
 
-    let mut masked = String::with_capacity(hidden + kept.len());
-    masked.extend(std::iter::repeat_n(MASK, hidden));
+    let mut masked = MASK.repeat(hidden + kept.len());
+    masked.truncate(hidden);
     masked + kept
 }

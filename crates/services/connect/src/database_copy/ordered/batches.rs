@@ -57,6 +57,7 @@ impl<'a> OrderedBatches<'a> {
         let mut batch = OrderedBatch::default();
         let mut count = 0;
         let mut bytes = 0;
+        self.steps.begin_batch(job);
         while let Some((item, ends_unit)) = self.records.next().await? {
             self.slice.yield_if_over(&*job.worker.env.clock).await;
 

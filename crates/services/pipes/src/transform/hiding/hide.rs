@@ -6,7 +6,7 @@ use std::sync::atomic::AtomicBool;
 use keld_filter::{JsonPathError, PathPattern};
 use keld_schemas::change_event::leading_wrapper_parts;
 use keld_schemas::unchanged_toast::is_unchanged;
-use keld_schemas::{Node, NodeMut, TypeTree};
+use keld_schemas::{Node, NodeMut, TypeTree, field_of};
 use regex::Captures;
 use serde_json::Value;
 
@@ -44,6 +44,8 @@ struct Findings<'a> {
     hit: Hit,
     /// `None` if the record has no place for a copy.
     secrets: Option<Vec<Secret<'a>>>,
+    /// A longer text has no copy in the record.
+    copy_bytes_max: usize,
 }
 
 impl Hide {
@@ -96,9 +98,18 @@ impl Hide {
         let has_keys = item.key.is_some() || !item.headers.is_empty();
         let value = &*item.json()?;
         let is_change = is_change_event(value);
-        let has_message = value.get("msg").is_some();
+        let has_message = field_of(value, "msg").is_some();
         let has_copies = has_keys || has_message || item.provenance.is_some();
-        let mut findings = Findings { hit: Hit::Nothing, secrets: has_copies.then(Vec::new) };
+        let has_only_key = item.headers.is_empty() && !has_message && item.provenance.is_none();
+        let is_whole = self.mask().and_then(Mask::pattern).is_none();
+        let mut findings = Findings {
+            hit: Hit::Nothing,
+            secrets: has_copies.then(Vec::new),
+            copy_bytes_max: match &item.key {
+                Some(key) if has_only_key && is_whole => key.len(),
+                _ => usize::MAX,
+            },
+        };
         // This comes first, because it compares the texts with their state after parsing.
         provenance::refresh(item);
 
@@ -167,7 +178,9 @@ impl Hide {
         if let Some(secrets) = &mut findings.secrets {
             for indexes in path.items(root.value) {
                 let Some(found) = path.get(Node::untyped(root.value), &indexes) else { continue };
-                Secret::collect(found.value, (&field.names, None), self.mask(), secrets);
+                if found.value.as_str().is_none_or(|it| it.len() <= findings.copy_bytes_max) {
+                    Secret::collect(found.value, (&field.names, None), self.mask(), secrets);
+                }
             }
         }
 
@@ -268,7 +281,7 @@ fn hide_in_prose(value: &mut Value, secret: &Secret<'_>) {
 
 pub(super) fn is_change_event(value: &Value) -> bool {
     let has_images = |event: &Value| {
-        event.get("op").is_some_and(Value::is_string)
+        field_of(event, "op").is_some_and(Value::is_string)
             && (event.get("after").is_some() || event.get("before").is_some())
     };
     has_images(value) || leading_wrapper_parts(value).is_some_and(|(_, event)| has_images(event))
