@@ -9,6 +9,7 @@ use keld_broker::{Node, PipeGuard};
 use keld_client::{Admin, Client};
 use keld_connect::{PipeAuthorizer, StoredPipeAccess};
 use keld_env::{BoxFuture, Env};
+use keld_ops::command_error::Failure;
 use keld_ops::flow::{self, CountTopicUsers, TopicUsers};
 use keld_ops::topics::erase::{CopyCounts, count_copies};
 use keld_pipes::{CurrentGroups, Login, OwnerGone, TOPIC};
@@ -86,31 +87,19 @@ impl PipeGuard for Guard {
     }
 
     fn count_copies(&self, topic: &str, is_purge: bool) -> BoxFuture<Result<CopyCounts, String>> {
-        let (admin, counting) = (Admin::new(self.client.clone()), Arc::clone(&self.counting));
-        let (sender, receiver) = oneshot::channel();
         let topic = topic.to_owned();
-        let count = async move {
-            let _turn = counting.acquire().await;
-            if sender.is_closed() {
-                return;
-            }
-            match count_copies(&admin, &topic, is_purge).await {
-                Ok(counts) => sender.send(counts).unwrap_or_default(),
-                // The cause can name what the caller may not see.
-                Err(failure) => {
-                    tracing::warn!(
-                        topic,
-                        cause = failure.message(),
-                        "cannot count a topic's copies"
-                    );
-                }
-            }
-        };
-        self.client.env().spawn.spawn("count topic copies", Box::pin(count));
+        let counts = self.run("count topic copies", |admin| async move {
+            let counts = count_copies(&admin, &topic, is_purge).await;
+            // The cause can name what the caller may not see.
+            let log = |it: &Failure| {
+                tracing::warn!(topic, cause = it.message(), "cannot count a topic's copies");
+            };
+            counts.inspect_err(log).ok()
+        });
         Box::pin(async move {
-            receiver
+            counts
                 .await
-                .map_err(|_| "the broker cannot count them, and has logged why".to_owned())
+                .ok_or_else(|| "the broker cannot count them, and has logged why".to_owned())
         })
     }
 
@@ -118,20 +107,42 @@ impl PipeGuard for Guard {
         self.access.is_owner(user, pipe)
     }
 
+    fn describe_sql_table(&self, topic: &str) -> BoxFuture<Result<Option<String>, String>> {
+        let topic = topic.to_owned();
+        let shown = self.run("describe a SQL table", |admin| async move {
+            Some(flow::row_definition(&admin, &topic).await.map_err(|error| error.to_string()))
+        });
+        Box::pin(async move { shown.await.unwrap_or_else(|| Err("it is stopping".to_owned())) })
+    }
+
     fn count_users(
         &self,
         request: CountTopicUsers,
     ) -> BoxFuture<Option<BTreeMap<String, TopicUsers>>> {
-        let (admin, counting) = (Admin::new(self.client.clone()), Arc::clone(&self.counting));
+        self.run(
+            "count topic users",
+            |admin| async move { flow::count_users(&admin, &request).await },
+        )
+    }
+}
+
+impl Guard {
+    /// Runs `work` with the node's permissions. Parsing definitions is users' work, so it runs on the
+    /// guard's thread, one at a time.
+    fn run<T, F>(&self, name: &'static str, work: impl FnOnce(Admin) -> F) -> BoxFuture<Option<T>>
+    where
+        T: Send + 'static,
+        F: Future<Output = Option<T>> + Send + 'static,
+    {
+        let (work, counting) = (work(Admin::new(self.client.clone())), Arc::clone(&self.counting));
         let (sender, receiver) = oneshot::channel();
-        let count = async move {
+        let task = async move {
             let _turn = counting.acquire().await;
             if !sender.is_closed() {
-                sender.send(flow::count_users(&admin, &request).await).ok();
+                sender.send(work.await).ok();
             }
         };
-        // Parsing the pipes is users' work, so it runs on the guard's thread.
-        self.client.env().spawn.spawn("count topic users", Box::pin(count));
+        self.client.env().spawn.spawn(name, Box::pin(task));
         Box::pin(async move { receiver.await.ok().flatten() })
     }
 }

@@ -141,7 +141,7 @@ class Access(unittest.TestCase):
                 anna.execute(statement)
 
         self.assertEqual(anna.execute("select n from open").fetchall(), [(1,)])
-        self.assertIn("you lack Read on topic _keld_sql", notices[0])
+        self.assertEqual(notices, [])
         listed = "select table_name from information_schema.tables where table_schema = 'public' order by 1"
         self.assertEqual(anna.execute(listed).fetchall(), [("listed",), ("open",)])
         jdbc_privileges = """SELECT c.relname,r.rolname,c.relacl FROM pg_catalog.pg_namespace n,

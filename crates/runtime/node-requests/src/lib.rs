@@ -413,4 +413,11 @@ node_requests! {
         /// The topic names.
         topics: Vec<String>,
     } -> Option<BTreeMap<String, TopicUsers>>;
+
+    /// Returns the parts of a topic's SQL definition that decide how its records become rows, as JSON,
+    /// for a client that may not read the definitions. A topic without one has `None`.
+    DescribeSqlTable {
+        /// The topic name.
+        topic: String,
+    } -> Result<Option<String>, String>;
 }

@@ -13,6 +13,7 @@ use crate::types::{Column, ColumnType, type_at};
 use crate::{ErrorKind, Result, StatementContext, numerals};
 
 mod captured_table;
+mod hidden_definitions;
 mod refinement;
 mod retyping;
 mod sample;
@@ -24,18 +25,17 @@ pub use retyping::{Retyping, retyped, with_current_format};
 
 static NO_DEFINITIONS: Definitions = BTreeMap::new();
 
-/// The definitions, or none with a warning if the user may not read them.
-pub(crate) async fn visible_definitions(context: &StatementContext) -> Result<&Definitions> {
+/// The definitions, unless the user may not read them.
+async fn permitted_definitions(context: &StatementContext) -> Result<Option<&Definitions>> {
     match context.definitions().await {
-        Err(error) if error.kind == ErrorKind::Denied => {
-            context.progress().notice(format!(
-                "declared tables and views are read as plain topics, because you lack Read on topic {}",
-                definitions::TOPIC
-            ));
-            Ok(&NO_DEFINITIONS)
-        }
-        definitions => definitions,
+        Err(error) if error.kind == ErrorKind::Denied => Ok(None),
+        definitions => definitions.map(Some),
     }
+}
+
+/// The definitions, or none if the user may not read them.
+pub(crate) async fn visible_definitions(context: &StatementContext) -> Result<&Definitions> {
+    Ok(permitted_definitions(context).await?.unwrap_or(&NO_DEFINITIONS))
 }
 
 /// The names and kinds of the tables whose topics the user may describe, without internal ones.
@@ -58,9 +58,9 @@ pub(crate) async fn resolve(
     name: &Name,
     is_latest: bool,
 ) -> Result<TableSpec> {
-    let definitions = visible_definitions(context).await?;
+    let permitted = permitted_definitions(context).await?;
     let mut name = name.clone();
-    if !definitions.contains_key(&name.text)
+    if !permitted.is_some_and(|it| it.contains_key(&name.text))
         && let Err(error) = context.snapshot(&name.text).await
     {
         // A broker denies a name that does not exist, if the user has no ACL for it.
@@ -71,6 +71,10 @@ pub(crate) async fn resolve(
     }
     context.check_definition(&name.text)?;
 
+    let definitions = match permitted {
+        Some(definitions) => definitions,
+        None => &Box::pin(hidden_definitions::of_topic(context, &name.text)).await?,
+    };
     let definition = definitions.get(&name.text);
     let table = match definition {
         Some(Definition { view: Some(view), .. }) if view.is_dropped => {

@@ -26,6 +26,7 @@ pub use self::readers::{DeclaredReader, ReadPermission, ReaderName, declared_rea
 use crate::cluster::health::views::{self, Views};
 use crate::command_error::Failure;
 use crate::pipes::{self, Pipes};
+pub use crate::sql_definitions::row_definition;
 use crate::topic_visibility::may_miss_topics;
 use crate::{groups, sql_definitions};
 

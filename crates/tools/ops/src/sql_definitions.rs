@@ -17,6 +17,20 @@ pub(crate) async fn read(admin: &Admin) -> Result<BTreeMap<String, Bytes>, Clien
     read_topic(admin, keld_definitions::sql::TOPIC).await
 }
 
+/// The JSON of the definition that is named after `topic`, with only the fields that decide how its
+/// records become rows. A query and its inputs are left out, because a reader may not know of them.
+pub async fn row_definition(admin: &Admin, topic: &str) -> Result<Option<String>, ClientError> {
+    const VIEW_FIELDS: [&str; 6] =
+        ["is_materialized", "is_dropped", "copies_values", "output", "source_kinds", "corrections"];
+
+    let json = read(admin).await?.remove(topic).unwrap_or_default();
+    let mut definition: Value = serde_json::from_slice(&json).unwrap_or_default();
+    if let Some(Value::Object(view)) = definition.get_mut("view") {
+        view.retain(|name, _| VIEW_FIELDS.contains(&name.as_str()));
+    }
+    Ok((definition["topic"] == topic).then(|| definition.to_string()))
+}
+
 /// The latest value of each key in a compacted topic of one partition, which need not exist.
 pub(crate) async fn read_topic(
     admin: &Admin,

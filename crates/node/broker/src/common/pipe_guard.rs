@@ -34,6 +34,9 @@ pub trait PipeGuard: Debug + Send + Sync {
     /// Whether `user` owns `pipe`. `None` if any user may take that name. It must not block.
     fn is_owner(&self, user: &Principal, pipe: &str) -> Option<bool>;
 
+    /// The response to `DescribeSqlTable`.
+    fn describe_sql_table(&self, topic: &str) -> BoxFuture<Result<Option<String>, String>>;
+
     /// The response to `request`.
     fn count_users(
         &self,

@@ -14,9 +14,13 @@ use pgwire::api::portal::{Format, Portal};
 use pgwire::api::results::FieldInfo;
 use pgwire::api::stmt::StoredStatement;
 use pgwire::messages::extendedquery::Bind;
+use uuid::Uuid;
 
 use super::socket::Failed;
 use crate::output::Cells;
+
+/// The types of parameters whose columns are text.
+const TEXT_TYPES: [Type; 3] = [Type::JSON, Type::JSONB, Type::UUID];
 
 /// Whether values are sent as text, because PostgreSQL has no matching type. Structs become JSON.
 fn needs_text(data_type: &DataType) -> bool {
@@ -124,10 +128,19 @@ pub(super) fn parameter_values(
         parameters[index].declared.is_none()
             && codes.get(index).or(codes.first()).is_none_or(|code| *code == 0)
     };
-    let types = (0..given)
-        .map(|it| Some(if is_literal(it) { Type::TEXT } else { parameters[it].postgres_type() }));
-    let portal =
+    let types = (0..given).map(|it| match parameters[it].postgres_type() {
+        own if is_literal(it) || TEXT_TYPES.contains(&own) => Some(Type::TEXT),
+        own => Some(own),
+    });
+    let mut portal =
         Portal::try_new(bind, Arc::new(StoredStatement::new(String::new(), (), types.collect())))?;
+    for (index, (value, parameter)) in portal.parameters.iter_mut().zip(parameters).enumerate() {
+        let declared = parameter.declared.as_ref().filter(|it| TEXT_TYPES.contains(it));
+        if let Some((value, declared)) = value.as_mut().zip(declared) {
+            let is_binary = codes.get(index).or(codes.first()) == Some(&1);
+            *value = as_text(declared, value, is_binary)?.into();
+        }
+    }
     let mut values = deserialize_parameters(&portal, &vec![None; given])?;
     if let ParamValues::List(values) = &mut values {
         for (index, (value, parameter)) in values.iter_mut().zip(parameters).enumerate() {
@@ -144,6 +157,21 @@ pub(super) fn parameter_values(
         }
     }
     Ok(values)
+}
+
+/// The text that a column has for `value`, whose type is one of [`TEXT_TYPES`].
+fn as_text(declared: &Type, value: &[u8], is_binary: bool) -> Result<Vec<u8>, Failed> {
+    Ok(match *declared {
+        Type::UUID => {
+            let uuid =
+                if is_binary { Uuid::from_slice(value) } else { Uuid::try_parse_ascii(value) };
+            let invalid = |error| Failed::new("22P02", format!("invalid uuid parameter: {error}"));
+            uuid.map_err(invalid)?.to_string().into()
+        }
+        // The first byte is the format's version.
+        Type::JSONB if is_binary => value.get(1..).unwrap_or_default().to_vec(),
+        _ => value.to_vec(),
+    })
 }
 
 /// A parameter must not be rounded to the places of the decimal beside it.

@@ -109,6 +109,9 @@ fn policy(request: &NodeRequest) -> (Acl<'_>, Option<String>) {
         | NodeRequest::RestoreDeliveries(RestoreDeliveries { group, topic, .. }) => {
             (Acl::Consume { group, topic }, None)
         }
+        NodeRequest::DescribeSqlTable(call) => {
+            (Acl::Topic(&call.topic, &[AclOperation::Read]), None)
+        }
         NodeRequest::CheckOwner(_) => (RUN_VIEWS, None),
         NodeRequest::AcquireLease(AcquireLease { topic, .. })
         | NodeRequest::ReleaseLease(ReleaseLease { topic, .. }) => (Acl::Lease(topic), None),

@@ -85,6 +85,7 @@ pub(crate) const REQUESTS: &[(&str, Needs)] = &[
     (r#"{"describe_deliveries":{"group":"t","topic":"t","partition":9}}"#, CONSUME),
     (r#"{"restore_deliveries":{"group":"t","topic":"t","partition":9,"ranges":""}}"#, CONSUME),
     (r#"{"check_owner":{"writer":[],"read":["t"],"write":[],"delete":[]}}"#, RUN_VIEWS),
+    (r#"{"describe_sql_table":{"topic":"t"}}"#, (ResourceType::Topic, &[Read])),
     (r#"{"count_groups":{"topic":"t"}}"#, DELETE_TOPIC),
     (r#"{"count_topic_users":{"topics":["t"]}}"#, COUNT_USERS),
 ];

@@ -194,6 +194,10 @@ async fn serve(
             Some(guard) => body(&call, guard.count_users(call.clone()).await),
             None => body(&call, None),
         },
+        NodeRequest::DescribeSqlTable(call) => match node_context.pipe_guard.get() {
+            Some(guard) => body(&call, guard.describe_sql_table(&call.topic).await),
+            None => body(&call, Err("it has no client of its own".to_owned())),
+        },
         NodeRequest::CountGroups(call) => {
             body(&call, count_groups(api, &TopicName::new(call.topic.as_str())))
         }
