@@ -8,6 +8,7 @@ from support import (
     NEW_YEAR_MS,
     create,
     error,
+    eventually,
     flush,
     objects,
     output,
@@ -134,6 +135,15 @@ class Views(ViewTest):
         append("sizes", {"size": 3.5}, {"size": 3})
         for view, query in queries.items():
             self.assert_equals_query(view, query)
+
+    def test_a_stream_keeps_its_earlier_rows_for_lag(self):
+        create("levels", [{"n": 1}, {"n": 2}])
+        options = "with (grace = '0 seconds', idle_timeout = '1 second')"
+        self.sql(f"create stream steps {options} as select coalesce(n - lag(n) over (order by _time), 0) step from levels")
+        eventually("the first rows", lambda: len(self.current("steps")) == 2)
+        append("levels", {"n": 2.5})
+        eventually("the third row", lambda: (Decimal("0.5"),) in self.current("steps"))
+        self.assertEqual(len(self.current("steps")), 3)
 
     def test_a_column_of_nulls_gets_its_type_in_an_expression(self):
         create("sales", [{"total": 10, "discount": None}])

@@ -91,7 +91,8 @@ fn add_fixed_parts(node: &LogicalPlan, is_stored: bool, parts: &mut Vec<String>)
     let is_stored = is_stored || (is_stateful && !is_lookup);
 
     if is_stored {
-        let keeps_values = |name: &str| !matches!(name, "avg" | "count" | "max" | "min" | "sum");
+        let keeps_values =
+            |name: &str| !matches!(name, "avg" | "count" | "lag" | "max" | "min" | "sum");
         node.apply_expressions(|root| {
             root.apply(|expr| {
                 match expr {

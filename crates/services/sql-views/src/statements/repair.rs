@@ -108,7 +108,8 @@ async fn rebuild_unasked(
         return Err(ErrorKind::Data.error(obstacle));
     }
     let is_widened = current.view.tables != stored.view.tables;
-    let draft = rebuild::draft(session, context, &mut current, Retyping::KnownColumns).await?;
+    let mut draft = rebuild::draft(session, context, &mut current, Retyping::KnownColumns).await?;
+    draft.may_change_columns = widening::are_wider(&current.columns, &draft.columns);
     if is_widened {
         widening::set_columns(context, &mut current, draft.columns.clone()).await?;
     }
