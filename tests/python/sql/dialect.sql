@@ -92,3 +92,16 @@ select id from o order by id offset 2 fetch first 2 rows only
 select id, (select count(*) from o u where u.price < o.price) from o
 select id, (select sum(u.qty) from o u where u.name = o.name and u.id between o.id - 5 and o.id) from o
 select id from o where qty > (select avg(u.qty) from o u where u.id < o.id and u.ok)
+
+-- Functions that DataFusion has with another result
+select percentile_cont(0.95) within group (order by id * id * 1000), percentile_cont(0.9) within group (order by price desc) from o
+select ok, percentile_cont(0.3) within group (order by qty) filter (where id > 1) from o group by ok order by ok
+select percentile_cont(0.5) within group (order by qty) from o where id < 0
+select array_remove(array_agg(qty order by id), null) from o
+select array_remove(array[1, 1, qty, null], qty), array_replace(array[id, id, 2], id, 9) from o order by id
+select array_remove(array['a', 'a', 'b'], 'a'), array_length(array[]::int[], 1), array_length(array[1], 1)
+select array[1, null] && array[null::int], array[1, null] @> array[null::int], array[1, null] @> array[1]
+select a@>array[1::bigint] from (select array[id] a from o) t order by 1
+select regexp_replace('price', 'price', '$5'), regexp_replace('a1', '\d', '[\&]'), regexp_replace('ab', '(a)', '\1$')
+select '2026-01-01 23:59:59.6'::timestamp(0), '2026-01-01 23:59:59.1236'::timestamp(3), '2026-01-01 10:00'::timestamp(0)
+select -2^2, -id^2^2, -(2^2), 1 - 2^2 from o order by id

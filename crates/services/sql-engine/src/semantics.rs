@@ -48,6 +48,7 @@ pub(crate) mod local_times;
 pub(crate) mod lowering;
 mod mode;
 mod ordered_inputs;
+mod percentiles;
 mod rounding;
 mod row_comparisons;
 mod set_operations;
@@ -115,8 +116,8 @@ pub(crate) fn install(mut state: SessionState) -> SessionState {
     // Conditions are already pushed down in the logical plan.
     let mut physical_rules = state.physical_optimizers().to_vec();
     physical_rules.retain(|rule| !rule.name().starts_with("FilterPushdown"));
-    let mut functions: Vec<_> =
-        json::functions().into_iter().chain(lists::functions()).map(Arc::new).collect();
+    let functions = json::functions().into_iter().chain(lists::functions());
+    let mut functions: Vec<_> = functions.chain([percentiles::function()]).map(Arc::new).collect();
     let mut builder = SessionStateBuilder::new_from_existing(state);
     builder.scalar_functions().get_or_insert_default().append(&mut functions);
     builder

@@ -211,7 +211,7 @@ impl Session {
             let tables: Tables = try_join_all(resolving).await?.into_iter().collect();
             references.rewrite(&mut syntax, &tables, rules)?;
             if rules >= Semantics::V5 {
-                semantics::typed_forms::mark(&mut syntax, rules);
+                semantics::typed_forms::mark(&mut syntax, rules, query.is_view);
             }
             (planner, tables)
         };

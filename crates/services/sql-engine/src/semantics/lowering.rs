@@ -12,7 +12,7 @@ use datafusion::common::{Column, DFSchema};
 use datafusion::error::Result;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::merge_schema;
-use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator};
+use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator, cast};
 
 use super::lists::item_type;
 use super::rounding::Rounding;
@@ -25,6 +25,7 @@ use comparisons::Position;
 
 mod arithmetic;
 mod comparisons;
+mod functions;
 mod keyed_nodes;
 mod keys;
 mod texts;
@@ -213,6 +214,9 @@ impl Lowering<'_> {
             ("character_length", [value]) if value.own.kind == Some(SourceKind::Bytes) => {
                 Ok(texts::byte_length(self.operand(value)?))
             }
+            ("regexp_replace", _) if self.since(V7) => {
+                functions::correct(self.conversion_to_text(typed)?, arguments)
+            }
             _ if self.since(V6) && texts::takes_text(name) => self.conversion_to_text(typed),
             ("nullif" | "array_has" | "greatest" | "least", _)
                 if arguments.iter().any(|it| keys::has_own_operators(&it.own)) =>
@@ -250,6 +254,7 @@ impl Lowering<'_> {
                 })?)
             }
             _ if name.starts_with("to_timestamp") => self.time_operation(self.rebuilt(typed)?),
+            _ if self.since(V7) => functions::correct(self.rebuilt(typed)?, arguments),
             _ => self.rebuilt(typed),
         }
     }
@@ -276,6 +281,9 @@ impl Lowering<'_> {
             _ => {}
         }
 
+        if let Some((exact, half)) = functions::rounded_timestamp(wanted).filter(|_| is_v7) {
+            value = self.time_operation(cast(value, exact))? + half;
+        }
         let expr = typed.rebuild(|_| Ok(std::mem::take(&mut value)))?;
         if wanted.is_numeric() { self.with_digits(expr) } else { self.time_operation(expr) }
     }

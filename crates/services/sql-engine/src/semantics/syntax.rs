@@ -7,7 +7,7 @@ use std::ops::ControlFlow;
 use datafusion::sql::sqlparser::ast::{
     ArrayElemTypeDef, BinaryOperator, CharacterLength, DataType, ExactNumberInfo, Expr, Function,
     FunctionArguments, Ident, LimitClause, ObjectName, Query, Select, SelectItem, Statement,
-    TableAlias, TableAliasColumnDef, TableFactor, Value, VisitMut as _, VisitorMut,
+    TableAlias, TableAliasColumnDef, TableFactor, UnaryOperator, Value, VisitMut as _, VisitorMut,
     visit_expressions,
 };
 
@@ -109,6 +109,14 @@ fn unnest_series(expr: &mut Expr, is_v7: bool) {
     }
 }
 
+/// Reads `-2^2` as `(-2)^2`. The parser applies the sign last.
+fn negate_base(expr: &mut Expr) {
+    let Expr::UnaryOp { op: op @ UnaryOperator::Minus, expr: power } = expr else { return };
+    let Expr::BinaryOp { left, op: BinaryOperator::PGExp, .. } = &mut **power else { return };
+    **left = Expr::UnaryOp { op: *op, expr: Box::new(take(left)) };
+    *expr = take(power);
+}
+
 impl VisitorMut for Rewriter {
     type Break = Infallible;
 
@@ -184,6 +192,7 @@ impl VisitorMut for Rewriter {
         }
         if self.semantics >= Semantics::V7 {
             json_extraction::keep_as_text(expr);
+            negate_base(expr);
         }
         if self.semantics != Semantics::V2 {
             json::rewrite(expr);

@@ -22,7 +22,7 @@ use super::lowering::Rules;
 use super::typing::{PgType, Scope};
 use super::{
     Semantics, branch_types, constant_text, epochs, intervals, json_objects, lists, literals,
-    local_times, mode, sort_aliases, type_of,
+    local_times, mode, percentiles, sort_aliases, type_of,
 };
 use crate::types::{LOCAL_TIME, PRECISION_MAX, UNSCALED_PLACES, UTC};
 use crate::{ErrorKind, IntegerWidth, time_zone};
@@ -52,8 +52,8 @@ pub(super) struct Planner {
     pub(super) relations: Arc<Relations>,
 }
 
-/// The result cannot be printed and parsed again.
-pub(crate) fn mark(statement: &mut ast::Statement, semantics: Semantics) {
+/// The result cannot be printed and parsed again. `is_view` is set for an incremental view.
+pub(crate) fn mark(statement: &mut ast::Statement, semantics: Semantics, is_view: bool) {
     let (has_postgres_types, is_v7) = (semantics >= Semantics::V6, semantics >= Semantics::V7);
     if is_v7 {
         literals::make_all_exact(statement);
@@ -65,6 +65,9 @@ pub(crate) fn mark(statement: &mut ast::Statement, semantics: Semantics) {
 
     let ControlFlow::<Infallible>::Continue(()) = ast::visit_expressions_mut(statement, |expr| {
         lists::sign_subscripts(expr);
+        if !is_view {
+            percentiles::collect_values(expr);
+        }
         if is_v7 {
             lists::without_negative_bounds(expr);
         }

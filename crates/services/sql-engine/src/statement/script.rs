@@ -71,16 +71,17 @@ fn tokenize(text: &str) -> Result<Vec<TokenWithSpan>> {
     Ok(tokens)
 }
 
-/// Finds the operator in `a#>'{b}'` and `a#>>'{b}'`. The tokenizer reads `a#` as a name.
+/// Finds the operator in `a#>'{b}'`, `a#>>'{b}'` and `a@>'{b}'`. The tokenizer reads `a#` as a name.
 fn separate_path_operators(tokens: &mut [TokenWithSpan]) {
     for index in 1..tokens.len() {
-        let operator = match tokens[index].token {
-            Token::Gt => Token::HashArrow,
-            Token::ShiftRight => Token::HashLongArrow,
+        let Token::Word(word) = &tokens[index - 1].token else { continue };
+        let Some(name) = word.value.strip_suffix(['#', '@']) else { continue };
+        let operator = match (word.value.ends_with('#'), &tokens[index].token) {
+            (true, Token::Gt) => Token::HashArrow,
+            (true, Token::ShiftRight) => Token::HashLongArrow,
+            (false, Token::Gt) => Token::AtArrow,
             _ => continue,
         };
-        let Token::Word(word) = &tokens[index - 1].token else { continue };
-        let Some(name) = word.value.strip_suffix('#') else { continue };
 
         let next = tokens[index + 1..].iter().find(|it| !matches!(it.token, Token::Whitespace(_)));
         let is_path = match next.map(|it| &it.token) {
