@@ -13,10 +13,12 @@ import signal
 import subprocess
 import urllib.parse
 import urllib.request
+import uuid
 from concurrent.futures import ThreadPoolExecutor
 
 import psycopg
 from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
+from psycopg.types.json import Jsonb
 from support import (
     BOOTSTRAP,
     KELD,
@@ -328,6 +330,50 @@ class Lookups(ViewTest):
             self.assertEqual(fetch(web, "paths", "x", Host="shop.example")[0], 403)
             self.assertEqual(fetch(web, "paths", "x", **{"Sec-Fetch-Site": "cross-site"})[0], 403)
             self.assertEqual(fetch(web, "paths", "x", **{"Keld-Cluster-Id": "another"})[0], 421)
+
+    def test_a_key_is_found_in_every_spelling(self):
+        fields = [
+            {"field": "day", "type": "int32", "name": "io.debezium.time.Date"},
+            {"field": "id", "type": "string", "name": "io.debezium.data.Uuid"},
+        ]
+        row = {"day": 20513, "id": "a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11"}
+        envelope = [{"field": it, "type": "struct", "fields": fields, "optional": True} for it in ("before", "after")]
+        schema = {"type": "struct", "fields": [*envelope, {"field": "op", "type": "string"}]}
+        create("visits", config=COMPACTED)
+        event = {"schema": schema, "payload": {"before": None, "after": row, "op": "c"}}
+        send("visits", event, json.dumps(row, separators=(",", ":")))
+        flush()
+
+        web = self.enterContext(connect_http(self.server))
+        for key, status in [
+            ({"id": row["id"], "day": 20513}, 200),
+            (["2026-03-01", row["id"]], 200),
+            (["2026-03-02", row["id"]], 404),
+            ([20514, row["id"]], 404),
+        ]:
+            self.assertEqual(fetch(web, "visits", json.dumps(key))[0], status, key)
+        self.assertIn("have 2 values", fetch(web, "visits", "17")[1]["error"])
+
+        for style in "b", "t":
+            query = f"select %{style}::jsonb ->> 'a' from latest(visits) where id = %{style}"
+            found = self.connection.execute(query, [Jsonb({"a": "x"}), uuid.UUID(row["id"])])
+            self.assertEqual(found.fetchall(), [("x",)])
+
+    def test_a_reader_of_a_view_needs_no_other_acl_for_its_current_rows(self):
+        create("tips", [{"cents": 1}])
+        self.sql("create materialized view tipped as select 'all' k, sum(cents) s from tips", "wait for tipped")
+        send("tips", {"cents": 5})
+        flush()
+        self.sql("wait for tipped")
+        for user in ["service", "waiter"]:
+            add_user(user)
+        keld("acl", "add", "waiter", "read", "-t", "tipped")
+
+        server = Server(*login("service"), bootstrap=SECURED)
+        self.addCleanup(server.close)
+        waiter = self.enterContext(server.connect(user="waiter", password="waiter-secret"))
+        eventually("the ACL", lambda: ("tipped", "topic") in waiter.execute("show tables").fetchall())
+        self.assertEqual(waiter.execute("select * from tipped").fetchall(), [("all", 6)])
 
     def test_every_caller_needs_read_on_the_topic(self):
         create("payroll", config=COMPACTED)

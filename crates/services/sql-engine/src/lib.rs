@@ -49,7 +49,7 @@ pub use plain_views::named_tables;
 pub use prepared_lookup::PreparedLookup;
 pub use provider::TopicTable;
 pub use scan::RangeReader;
-pub use scan::key_index::{KeyForm, KeyIndexes};
+pub use scan::key_index::{KeyForm, KeyIndexes, KeySearch};
 pub use semantics::Semantics;
 pub use semantics::array_literals::{array_parameters, parse_array};
 pub use semantics::guards::guard_failures;

@@ -10,7 +10,7 @@ use keld_client::TopicName;
 use keld_sql_engine::json_rows::JsonRows;
 use keld_sql_engine::statement::{self, Query, Statement};
 use keld_sql_engine::table::{RowSource, TableSpec, Tables};
-use keld_sql_engine::{ErrorKind, KeyForm, Result, Rows, StatementContext};
+use keld_sql_engine::{ErrorKind, KeyForm, KeySearch, Result, Rows, StatementContext};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
@@ -24,7 +24,7 @@ const POSITION_COLUMNS: usize = 3;
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct KeyReport {
     pub(crate) topic: String,
-    /// The whole record key.
+    /// The key in the form of a record key.
     pub(crate) key: String,
     /// `None` if the key has no row.
     pub(crate) row: Option<Box<RawValue>>,
@@ -41,6 +41,8 @@ pub(crate) struct KeyReport {
 /// The query for the keys of one topic, with the columns that the topic had when it was made.
 pub(crate) struct KeyQuery {
     topic: String,
+    /// The query without its condition.
+    select: String,
     query: Query,
     tables: Tables,
     /// The names of the row's fields.
@@ -82,11 +84,11 @@ impl KeyQuery {
             fields.push(selected.to_owned());
         }
         let ranges = &context.snapshot(&table.topic).await?.ranges;
+        let select = format!("SELECT _partition, _offset, _time, {selected} {from}");
         Ok(Self {
             topic: topic.to_owned(),
-            query: parse(&format!(
-                "SELECT _partition, _offset, _time, {selected} {from} WHERE _key = $1"
-            ))?,
+            query: parse(&format!("{select} WHERE _key = $1"))?,
+            select,
             fields,
             form: KeyForm::of_table(&context, table).await?,
             is_provisional: ranges.iter().all(|range| range.offsets() == 0),
@@ -99,22 +101,45 @@ impl KeyQuery {
     pub(crate) async fn run(&self, executor: &mut Executor, key: &str) -> Result<KeyReport> {
         let context = executor.session.begin();
         self.notices.iter().for_each(|notice| context.progress().notice(notice.clone()));
+        let search = match self.form.as_ref().zip(self.tables.values().next()) {
+            Some((form, table)) => form.search(table, key)?,
+            None => KeySearch { keys: vec![key.to_owned()], condition: None },
+        };
         let mut report = KeyReport {
             topic: self.topic.clone(),
-            key: self.form.as_ref().map_or_else(|| key.to_owned(), |form| form.complete(key)),
+            key: search.keys.first().cloned().unwrap_or_default(),
             as_of_ms: context.client().env().clock.wall_ms(),
             ..KeyReport::default()
         };
 
-        let mut rows = self.start(executor, &context, report.key.as_str().into()).await?;
-        while let Some(batch) = rows.next().await? {
-            if batch.num_rows() > 0 {
-                self.add_row(&mut report, &batch)?;
+        for key in search.keys {
+            let rows = self.start(executor, &context, key.as_str().into()).await?;
+            if self.read_row(rows, &mut report).await? {
+                report.key = key;
+                break;
             }
+        }
+        if let Some(condition) = search.condition.filter(|_| report.row.is_none()) {
+            let query = parse(&format!("{} WHERE {condition}", self.select))?;
+            let planned = (executor.session.plan(&context, &query, &self.tables).await?, None);
+            let indexes = executor.indexes.as_ref();
+            let running = run_query(&mut executor.session, indexes, &context, &query, planned);
+            let rows = Box::pin(context.within_timeout(running)).await?;
+            self.read_row(rows, &mut report).await?;
         }
         report.scanned_offsets = context.progress().offsets_read.load(Ordering::Relaxed);
         report.warnings = context.progress().notices();
         Ok(report)
+    }
+
+    /// Returns whether `rows` had one.
+    async fn read_row(&self, mut rows: Rows, report: &mut KeyReport) -> Result<bool> {
+        while let Some(batch) = rows.next().await? {
+            if batch.num_rows() > 0 {
+                self.add_row(report, &batch)?;
+            }
+        }
+        Ok(report.row.is_some())
     }
 
     async fn start(

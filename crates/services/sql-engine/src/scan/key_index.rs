@@ -24,12 +24,13 @@ use store::Stores;
 mod contents;
 mod index;
 mod key_columns;
+mod key_form;
 mod store;
 mod tail;
 
 pub(crate) use contents::Found;
-pub use key_columns::KeyForm;
 pub(crate) use key_columns::{Key, KeyColumns, equality};
+pub use key_form::{KeyForm, KeySearch};
 
 /// Each index buffers changes in memory. Further tables are scanned.
 const INDEXES_MAX: usize = 32;

@@ -173,7 +173,7 @@ fn is_in_keys(
 }
 
 /// Some of the oldest records that have a key and a value, with their schemas loaded.
-async fn sample(context: &StatementContext, table: &TableSpec) -> Result<Vec<Record>> {
+pub(super) async fn sample(context: &StatementContext, table: &TableSpec) -> Result<Vec<Record>> {
     let mut records = Vec::new();
     let mut reads = 0;
     for range in &context.snapshot(&table.topic).await?.ranges {
@@ -191,57 +191,6 @@ async fn sample(context: &StatementContext, table: &TableSpec) -> Result<Vec<Rec
     Ok(records)
 }
 
-/// The form of a topic's record keys, if each is a JSON array or object with one value.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct KeyForm {
-    /// The object's field, as JSON. `None` for an array.
-    field: Option<String>,
-    is_text: bool,
-}
-
-impl KeyForm {
-    /// Samples the keys of `table`.
-    pub async fn of_table(
-        context: &StatementContext,
-        table: &Arc<TableSpec>,
-    ) -> Result<Option<Self>> {
-        let decoder = RecordDecoder::new(table, &[], context.schemas())?;
-        let records = sample(context, table).await?;
-        // A view's group for null does not show the type.
-        let keys = records.iter().filter_map(|it| decoder.key(it));
-        let mut forms = keys.filter(|it| *it != "[null]").map(|it| Self::of_key(&it));
-
-        let first = forms.next().flatten();
-        let is_uniform = forms.all(|it| it == first);
-        Ok(first.filter(|_| is_uniform))
-    }
-
-    fn of_key(key: &str) -> Option<Self> {
-        let (field, value) = match serde_json::from_str(key).ok()? {
-            serde_json::Value::Array(mut items) if items.len() == 1 => (None, items.pop()?),
-            serde_json::Value::Object(fields) if fields.len() == 1 => {
-                let (name, value) = fields.into_iter().next()?;
-                (Some(serde_json::Value::from(name).to_string()), value)
-            }
-            _ => return None,
-        };
-        Some(Self { field, is_text: value.is_string() })
-    }
-
-    /// The record key for `key`, which is either that or only the value in it.
-    pub fn complete(&self, key: &str) -> String {
-        if Self::of_key(key).is_some_and(|it| it.field == self.field) {
-            return key.to_owned();
-        }
-
-        let value = if self.is_text { &serde_json::Value::from(key).to_string() } else { key };
-        match &self.field {
-            Some(field) => format!("{{{field}:{value}}}"),
-            None => format!("[{value}]"),
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -256,20 +205,5 @@ mod tests {
         assert_eq!(exact("7".into(), &DataType::Int64), None);
         assert_eq!(exact(7.0_f64.into(), &DataType::Int64), None);
         assert_eq!(exact(ScalarValue::Int64(None), &DataType::Int64), None);
-    }
-
-    #[test]
-    fn a_bare_value_gets_the_form_of_the_topics_keys() {
-        for (sampled, given, key) in [
-            (r#"["eu"]"#, "7", r#"["7"]"#),
-            (r#"["eu"]"#, r#"["us"]"#, r#"["us"]"#),
-            (r#"["eu"]"#, "[null]", "[null]"),
-            ("[1]", "-7", "[-7]"),
-            (r#"{"id":1}"#, "17", r#"{"id":17}"#),
-            (r#"{"id":1}"#, r#"{"id":17}"#, r#"{"id":17}"#),
-        ] {
-            assert_eq!(KeyForm::of_key(sampled).unwrap().complete(given), key);
-        }
-        assert_eq!(KeyForm::of_key("[1,2]").or(KeyForm::of_key("17")), None);
     }
 }
