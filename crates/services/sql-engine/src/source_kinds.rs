@@ -27,6 +27,8 @@ pub enum SourceKind {
     Padded(i32),
     /// An enum, `inet` or another type that is not ordered like its text.
     OwnOrder,
+    /// `citext`, which is compared in lower case.
+    Caseless,
     /// `interval`, as PostgreSQL prints it.
     Interval,
     /// `time`, as a count of this many nanoseconds.
@@ -71,6 +73,7 @@ impl SourceKind {
         match self {
             Self::Padded(_)
             | Self::OwnOrder
+            | Self::Caseless
             | Self::Interval
             | Self::Json
             | Self::JsonText

@@ -75,6 +75,9 @@ pub(crate) struct CapturedTable {
     /// The declared columns of a MySQL table.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) definition: Option<TableDefinition>,
+    /// The OID of `citext`, if a column has that type. SQL then compares it without case.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) citext: Option<u32>,
 }
 
 /// The reason why the topic of a captured table gets no more changes.
@@ -181,6 +184,7 @@ impl CapturedTable {
                 |it| it.topic.clone(),
             ),
             definition: known.and_then(|it| it.definition.clone()),
+            citext: None,
         }
     }
 

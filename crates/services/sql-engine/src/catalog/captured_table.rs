@@ -25,6 +25,8 @@ pub(super) struct CapturedTable {
     /// The declared columns of a MySQL table.
     #[serde(default)]
     definition: serde_json::Value,
+    /// The OID of `citext`, if a column has that type.
+    citext: Option<u32>,
     since_ms: i64,
     /// The ID of the table's newest repeated snapshot. Earlier records may have had other types.
     #[serde(default)]
@@ -93,7 +95,10 @@ impl CapturedTable {
         let types = self.columns.iter().map(|CapturedColumn { name, of }| {
             // An enum of MySQL has an order of its own, and is otherwise the text that it is stored as.
             let mysql_kind = self.definition["columns"][name.to_lowercase()]["kind"].as_str();
-            let kind = SqlType::of(&TypeTree::of_captured(*of, mysql_kind)).kind;
+            let kind = match self.citext == Some(of.id) {
+                true => Some(SourceKind::Caseless),
+                false => SqlType::of(&TypeTree::of_captured(*of, mysql_kind)).kind,
+            };
             (name.clone(), SqlType { kind, ..SqlType::of(&TypeTree::of_captured(*of, None)) })
         });
         types.collect()

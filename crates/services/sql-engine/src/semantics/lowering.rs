@@ -155,7 +155,7 @@ impl Lowering<'_> {
     fn lower(self, typed: &Typed<'_>) -> Result<Expr> {
         use Operator::{And, Divide, Minus, Multiply, Or, Plus, StringConcat};
         use Semantics::{V5, V6, V7};
-        use SourceKind::{JsonText, Real};
+        use SourceKind::{Caseless, JsonText, Real};
 
         let has = |kind| typed.operands.iter().any(|it| it.own.scalar_kind() == Some(kind));
         let operator = match typed.source {
@@ -184,6 +184,11 @@ impl Lowering<'_> {
             (_, Some(Divide), _) if self.since(V6) => self.quotient(typed),
             (_, Some(Plus | Minus), _) if typed.own.arrow.is_temporal() => {
                 self.time_operation(self.rebuilt(typed)?)
+            }
+            (Expr::Like(_) | Expr::BinaryExpr(_), _, [text, _])
+                if self.since(V7) && text.own.kind == Some(Caseless) =>
+            {
+                Ok(functions::ignoring_case(self.rebuilt(typed)?))
             }
             (Expr::Like(_), ..) if self.since(V7) && has(JsonText) => {
                 typed.rebuild(|it| self.text_argument(it))

@@ -120,6 +120,8 @@ pub(super) struct Checkpoint<'a> {
     /// The exclusions of the previous run, until snapshots have been requested for the differences.
     pub(super) earlier_exclusions: Option<Exclusions>,
     pub(super) unpublished: UnpublishedChanges,
+    /// The OIDs of the types named `citext`, once they have been read.
+    pub(super) citext_types: Option<Vec<u32>>,
     pub(super) lag: SourceLag<u64>,
     /// How far the WAL has been written to topics. `None` until the initial snapshot has begun.
     pub(super) position: Option<WalPosition>,
@@ -201,6 +203,7 @@ impl<'a> Checkpoint<'a> {
             exclusions,
             earlier_exclusions: Some(source.exclusions),
             unpublished: UnpublishedChanges::new(source.change_counts),
+            citext_types: None,
             lag: SourceLag::new(0),
             pending: source.pending,
             migrated: source.migrated,
@@ -345,7 +348,8 @@ impl<'a> Checkpoint<'a> {
         self.save().await
     }
 
-    pub(super) fn store_table(&mut self, topic: &str, table: CapturedTable) {
+    pub(super) fn store_table(&mut self, topic: &str, mut table: CapturedTable) {
+        table.citext = self.citext_of(&table);
         self.unsaved.push(table.position(topic));
         self.tables.insert(topic.to_owned(), table);
     }

@@ -12,7 +12,9 @@ use super::checkpoint::{Checkpoint, NewColumns, unquoted};
 use super::slot::wal_end;
 use crate::pipe_error::PipeError;
 use crate::postgres::PgConnection;
-use crate::postgres::captured_tables::{TableEnd, WITHOUT_SNAPSHOT, is_extension, note_abandoned};
+use crate::postgres::captured_tables::{
+    CapturedTable, TableEnd, WITHOUT_SNAPSHOT, is_extension, note_abandoned,
+};
 use crate::status::TableReporter;
 
 /// The columns of `shape` that `old` lacks or has with another type.
@@ -69,6 +71,23 @@ impl Session<'_> {
         self.checkpoint.save().await
     }
 
+    /// Reads which type is `citext`, and notes that in the descriptions that lack it.
+    pub(super) async fn describe_citext(&mut self) -> Result<(), PipeError> {
+        let found = self.control.texts::<1>("SELECT oid FROM pg_type WHERE typname = 'citext'");
+        let types = found.await?.into_iter().filter_map(|[oid]| oid.parse().ok()).collect();
+        let checkpoint = &mut self.checkpoint;
+        checkpoint.citext_types = Some(types);
+
+        let outdated =
+            checkpoint.tables.iter().filter(|(_, it)| it.citext != checkpoint.citext_of(it));
+        for (topic, table) in
+            Vec::from_iter(outdated.map(|(topic, it)| (topic.clone(), it.clone())))
+        {
+            checkpoint.store_table(&topic, table);
+        }
+        Ok(())
+    }
+
     /// Describes the columns that were added before `lsn`, up to which the stream is written.
     pub(super) fn describe_new_columns(&mut self, lsn: u64) {
         let due: Vec<_> = self.checkpoint.new_columns.extract_if(.., |it| it.lsn <= lsn).collect();
@@ -104,6 +123,11 @@ impl Session<'_> {
 }
 
 impl Checkpoint<'_> {
+    pub(super) fn citext_of(&self, table: &CapturedTable) -> Option<u32> {
+        let Some(types) = &self.citext_types else { return table.citext };
+        table.columns.iter().map(|it| it.of.id).find(|id| types.contains(id))
+    }
+
     /// Tells sinks which former columns of the table of `topic` the catalog lacks too, or are excluded.
     /// The WAL alone cannot tell, because it omits generated columns and is sometimes sent again.
     pub(super) fn note_lost_columns(&mut self, topic: &str) {

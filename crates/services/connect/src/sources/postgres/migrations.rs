@@ -24,10 +24,14 @@ impl Session<'_> {
             }
         }
         current.retain(|name, shape| checkpoint.shapes.get(name) != Some(shape));
+        if !current.is_empty() || checkpoint.citext_types.is_none() {
+            self.describe_citext().await?;
+        }
         if current.is_empty() {
             return Ok(());
         }
 
+        let checkpoint = &mut self.checkpoint;
         checkpoint.follow_renames(&current);
 
         let names: BTreeMap<u32, String> =

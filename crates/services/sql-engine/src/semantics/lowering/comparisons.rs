@@ -167,10 +167,14 @@ impl Lowering<'_> {
                     it.own.arrow.is_numeric() && !matches!(it.source, Expr::Placeholder(_))
                 });
 
+        let is_caseless = self.since(Semantics::V7)
+            && all(|it| it.own.kind == Some(SourceKind::Caseless) || !it.source.any_column_refs());
+
         replace_compared(typed, expr, |operand, value| {
             let is_text = type_of(&value, self.scope.schema).is_string();
             match (kind, operand.own.scalar_kind()) {
                 (SourceKind::Padded(_), _) if is_text => rtrim(vec![value]),
+                (SourceKind::Caseless, _) if is_caseless => Key::Lowercase.of(value),
                 (SourceKind::Interval, _) if is_text => interval_text::parsed(value),
                 (SourceKind::Duration, _) if is_text && has_time => interval_text::parsed(value),
                 (_, Some(own)) if own.is_count() && has_time => times::time_value(value, own),

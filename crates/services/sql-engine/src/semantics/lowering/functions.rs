@@ -5,7 +5,7 @@ use datafusion::common::ScalarValue;
 use datafusion::error::Result;
 use datafusion::functions::expr_fn::{nullif, replace};
 use datafusion::functions_nested::expr_fn::{array_compact, array_remove_all, array_replace_all};
-use datafusion::logical_expr::{Expr, lit, when};
+use datafusion::logical_expr::{BinaryExpr, Expr, Operator, lit, when};
 
 use super::super::typing::Typed;
 
@@ -43,6 +43,24 @@ pub(super) fn correct(mut expr: Expr, arguments: &[Typed<'_>]) -> Result<Expr> {
         }
         _ => expr,
     })
+}
+
+/// Makes `LIKE` or a match of a regular expression ignore the case, as for `citext`.
+pub(super) fn ignoring_case(mut expr: Expr) -> Expr {
+    match &mut expr {
+        Expr::Like(like) => like.case_insensitive = true,
+        Expr::BinaryExpr(BinaryExpr { op, .. }) => {
+            *op = match *op {
+                Operator::LikeMatch => Operator::ILikeMatch,
+                Operator::NotLikeMatch => Operator::NotILikeMatch,
+                Operator::RegexMatch => Operator::RegexIMatch,
+                Operator::RegexNotMatch => Operator::RegexNotIMatch,
+                other => other,
+            }
+        }
+        _ => {}
+    }
+    expr
 }
 
 /// The type with which to compute `timestamp(0)` or `timestamp(3)`, and half of its last place, after

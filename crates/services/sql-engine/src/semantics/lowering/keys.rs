@@ -6,7 +6,7 @@ use std::sync::Arc;
 use datafusion::arrow::array::{ArrayRef, AsArray as _, StringArray};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::error::{DataFusionError, Result};
-use datafusion::functions::expr_fn::{left, rtrim};
+use datafusion::functions::expr_fn::{left, lower, rtrim};
 use datafusion::logical_expr::{Expr, Operator, binary_expr, cast, lit};
 
 use super::Rules;
@@ -43,14 +43,15 @@ pub(super) enum Key {
     /// The result of `->` before [`Semantics::V7`].
     JsonUnion,
     Unpadded,
+    Lowercase,
     /// A decimal beside a double.
     Double,
 }
 
 /// Whether a value is text that its source compares by other rules.
 pub(super) fn has_own_operators(own: &PgType) -> bool {
-    use SourceKind::{Interval, Json, JsonText, OwnOrder, Padded};
-    matches!(own.scalar_kind(), Some(Interval | Json | JsonText | OwnOrder | Padded(_)))
+    use SourceKind::{Caseless, Interval, Json, JsonText, OwnOrder, Padded};
+    matches!(own.scalar_kind(), Some(Caseless | Interval | Json | JsonText | OwnOrder | Padded(_)))
 }
 
 impl Rules<'_> {
@@ -59,7 +60,7 @@ impl Rules<'_> {
     /// Rules before [`Semantics::V7`] order most source types as text, and so are reported.
     pub(super) fn key(&self, value: &Expr, own: &PgType, usage: Usage) -> Result<Option<Key>> {
         use Semantics::{V5, V6, V7};
-        use SourceKind::{Interval, Json, JsonText, OwnOrder};
+        use SourceKind::{Caseless, Interval, Json, JsonText, OwnOrder};
         use Usage::{Equality, Extreme, Sort};
 
         let (since, key, type_name) = match (own.scalar_kind(), usage) {
@@ -68,6 +69,7 @@ impl Rules<'_> {
             (Some(JsonText), Sort | Equality) => (V6, Some(Key::Json), ""),
             (Some(JsonText), _) => (V7, Some(Key::Json), ""),
             (Some(Json), _) => (V7, Some(Key::Json), "jsonb"),
+            (Some(Caseless), _) => (V7, Some(Key::Lowercase), "citext"),
             (Some(OwnOrder), _) if usage != Equality => {
                 (V7, None, "an enum, inet or a similar type")
             }
@@ -114,6 +116,11 @@ impl Rules<'_> {
         let is_v7 = self.semantics >= Semantics::V7;
         let has_padding = types.iter().any(|it| matches!(it.kind, Some(SourceKind::Padded(_))))
             && types[0].kind != types[1].kind;
+        // Beside a column of text, `citext` is text too.
+        let is_plain = |(value, own): &(Expr, &PgType)| {
+            own.kind != Some(SourceKind::Caseless) && value.any_column_refs()
+        };
+        let found = found.filter(|it| !matches!(it, Key::Lowercase) || !pair.iter().any(is_plain));
         let has_double = types.iter().any(|it| it.arrow.is_floating());
         Ok(pair.map(|(value, own)| {
             let key = match found {
@@ -136,6 +143,7 @@ impl Key {
             Self::Json => SORT_KEY.call(vec![json_objects::embedded(value)]),
             Self::JsonUnion => SORT_KEY.call(vec![value]),
             Self::Unpadded => rtrim(vec![value]),
+            Self::Lowercase => lower(value),
             Self::Double => nearest_double(value),
         }
     }
@@ -199,6 +207,7 @@ pub(super) fn needs_key(operation: &str, value: &Expr, own: &PgType) -> DataFusi
     let type_name = match own.kind {
         Some(SourceKind::Json | SourceKind::JsonText) => "JSON",
         Some(SourceKind::Padded(_)) => "char(n)",
+        Some(SourceKind::Caseless) => "citext",
         _ => "interval",
     };
     let name = name_of(value);
