@@ -8,7 +8,7 @@ use std::sync::Arc;
 use keld_sql_engine::definitions::View;
 use keld_sql_engine::statement::Query;
 use keld_sql_engine::table::{TableSpec, Tables};
-use keld_sql_engine::types::{Column, type_nulls};
+use keld_sql_engine::types::{Column, ColumnType, type_nulls};
 use keld_sql_engine::{Planned, Result, Session, StatementContext, exact_tables, widen_table};
 
 use super::output_schema;
@@ -71,12 +71,17 @@ pub(super) async fn set_columns(
 pub(super) fn are_wider(old: &[Column], new: &[Column]) -> bool {
     let mut joined = TableSpec { columns: old.to_vec(), ..TableSpec::default() };
     joined.keep_types(&TableSpec { columns: new.to_vec(), ..TableSpec::default() });
+    // The number of digits does not count, because a record that came first may have made it 38.
+    let holds = |old: &Column, new: &Column| match (&old.column_type, &new.column_type) {
+        (ColumnType::Decimal(_, places), ColumnType::Decimal(_, new_places)) => {
+            new_places >= places
+        }
+        _ => false,
+    };
     old.len() == new.len()
-        && joined
-            .columns
-            .iter()
-            .zip(new)
-            .all(|(joined, new)| joined.name == new.name && joined.column_type == new.column_type)
+        && old.iter().zip(&joined.columns).zip(new).all(|((old, joined), new)| {
+            old.name == new.name && (joined.column_type == new.column_type || holds(old, new))
+        })
 }
 
 /// `tables`, with the types that `earlier`, the view that they replace, has for the same JSON.

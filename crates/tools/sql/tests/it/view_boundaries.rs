@@ -14,6 +14,11 @@ fn random_views_equal_postgresql_after_each_transaction() {
     run_with_source("test_random_views");
 }
 
+#[test]
+fn queries_and_views_follow_captured_types() {
+    run_with_source("test_captured_types");
+}
+
 fn run_with_source(module: &str) {
     let options = NodeOptions::default()
         .with("keld.pipes.enable", "true")
