@@ -42,19 +42,22 @@ def is_before(change, truncation):
 
 def current_rows(events):
     """The rows after `events`, which are in order for each key."""
-    latest, truncations = {}, []
+    events = list(events)
+    truncations = [it.value for it in events if it.value and it.value.get("op") == "t"]
+
+    def is_truncated(value):
+        return any(is_before(value, at) for at in truncations)
+
+    latest = {}
     for event in events:
         operation = (event.value or {}).get("op")
-        if operation == "t":
-            truncations.append(event.value)
-        elif event.value is None or operation == "d":
+        if event.value is None or operation == "d":
             latest.pop(event.key, None)
-        else:
-            row = row_of(event.value)
-            # An earlier row of an inserted key is a truncated one.
-            old_row = {} if operation == "c" else row_of(latest.get(event.key, {}))
+        elif operation != "t":
+            row, old = row_of(event.value), latest.get(event.key)
+            # An update can move a row into a topic in which its key has only a truncated one.
+            old_row = {} if operation == "c" or not old or is_truncated(old) else row_of(old)
             row |= {name: old_row[name] for name in old_row if row.get(name) == UNCHANGED}
             latest[event.key] = event.value
 
-    values = (it for it in latest.values() if not any(is_before(it, at) for at in truncations))
-    return [row_of(value) for value in values]
+    return [row_of(value) for value in latest.values() if not is_truncated(value)]
