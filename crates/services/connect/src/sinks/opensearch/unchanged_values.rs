@@ -74,7 +74,7 @@ fn successor(action: &Action, item: &Item, ids: &DocumentIds) -> Option<Document
 }
 
 /// Completes the `actions` for `items`. Removes those whose values no document has, and returns
-/// their positions, unless a later one replaces them.
+/// their positions, unless a later one replaces them and they are no part of a key change.
 pub(super) async fn fill(
     api: &mut SearchApi,
     ids: &DocumentIds,
@@ -130,8 +130,11 @@ pub(super) async fn fill(
             }
             _ => {}
         }
-        // A batch that is sent again no longer finds the documents that its end has deleted.
-        unknown.retain(|(_, document)| *document != action.document);
+        // A batch that is sent again no longer finds the documents that its end has deleted. But the
+        // copy for a key change may be yet to come, and would outlast the later actions.
+        unknown.retain(|(position, document)| {
+            *document != action.document || items[*position].header(OLD_KEY.as_bytes()).is_some()
+        });
         actions.push(action);
     }
     Ok(unknown.into_iter().map(|(position, _)| position).collect())

@@ -311,6 +311,15 @@ fn opensearch_equals_its_table_after_truncations_snapshots_and_unchanged_values(
         compare();
     }
 
+    // A key is deleted in its partition before the other one has sent the copy for it.
+    test.database.sql("INSERT INTO users SELECT n, 'PL', 'm' || n, repeat('y', 9000) FROM generate_series(40, 49) n");
+    compare();
+    test.database.sql(
+        "UPDATE users SET id = id + 10 WHERE id >= 40; DELETE FROM users WHERE id >= 40; \
+         UPDATE users SET email = 'last' WHERE id = 30",
+    );
+    compare();
+
     // No source writes a delete for a row that only the index has.
     let stray = json!({ "key": "{\"id\":99}", "value": json!({ "op": "c", "after": { "email": "x" } }).to_string() });
     run(&test.node, "produce db.public.users -J", &stray.to_string());
