@@ -105,3 +105,8 @@ select a@>array[1::bigint] from (select array[id] a from o) t order by 1
 select regexp_replace('price', 'price', '$5'), regexp_replace('a1', '\d', '[\&]'), regexp_replace('ab', '(a)', '\1$')
 select '2026-01-01 23:59:59.6'::timestamp(0), '2026-01-01 23:59:59.1236'::timestamp(3), '2026-01-01 10:00'::timestamp(0)
 select -2^2, -id^2^2, -(2^2), 1 - 2^2 from o order by id
+
+-- Branches of different widths
+select price::numeric(8, 2) from o union all select id + 5000000000 from o
+select price::numeric(8, 2) from o union select (id + 5000000000)::numeric(20, 2) from o
+select case when id > 2 then price::numeric(8, 2) else id + 5000000000 end from o

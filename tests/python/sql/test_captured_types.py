@@ -37,6 +37,21 @@ class CapturedTypes(ViewTest):
         bank.execute("alter table fees alter price type numeric(12, 3); update fees set price = 1.125")
         eventually("the wider value", lambda: self.sql("select price from prices") == [(Decimal("1.125"),)])
 
+    def test_a_view_holds_the_values_of_its_widest_branch(self):
+        schema = """create table costs (id int primary key, price numeric(8, 2), n bigint);
+            insert into costs values (1, 1.25, 5000000000)"""
+        firm = CapturedDatabase(self.postgres, "firm", schema, ["costs"], partitions=1)
+        self.addCleanup(firm.close)
+        for name, query in [
+            ("united", "select price from {costs} union all select n from {costs}"),
+            ("chosen", "select case when id > 1 then price else n end price from {costs}"),
+            ("first", "select coalesce(nullif(price, 1.25), n) price from {costs}"),
+        ]:
+            self.sql(f"create materialized view {name} as {query.format(**firm.tables)}", f"wait for {name}")
+            self.addCleanup(self.sql, f"drop materialized view {name}")
+            expected = comparable(firm.execute(query.format(costs="costs")))
+            self.assertEqual(comparable(self.sql(f"select * from {name}")), expected, query)
+
     def test_citext_ignores_case(self):
         shop = CapturedDatabase(self.postgres, "shop", SCHEMA, ["users"], partitions=1)
         self.addCleanup(shop.close)

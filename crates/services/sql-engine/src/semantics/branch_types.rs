@@ -76,13 +76,19 @@ pub(crate) fn widen(plan: LogicalPlan, semantics: Semantics) -> Result<LogicalPl
             result.as_literal().is_some() || !(has_open_columns || has_parameter(result))
         };
         let case = |expr: &Expr, schema: &DFSchema| {
-            Ok(widen_case(expr, schema, has_final_type).or_else(|| widen_shift(expr, schema)))
+            Ok(widen_case(expr, schema, semantics, has_final_type)
+                .or_else(|| widen_shift(expr, schema)))
         };
         let node = match node {
-            LogicalPlan::Union(union) if semantics >= Semantics::V7 => {
-                prefer_doubles(union)?.transform_data(widen_union)?.update_data(LogicalPlan::Union)
+            LogicalPlan::Union(union) => {
+                let union = match semantics >= Semantics::V7 {
+                    true => prefer_doubles(union)?,
+                    false => Transformed::no(union),
+                };
+                union
+                    .transform_data(|it| widen_union(it, semantics))?
+                    .update_data(LogicalPlan::Union)
             }
-            LogicalPlan::Union(union) => widen_union(union)?.update_data(LogicalPlan::Union),
             other => correct_expressions(other, &[case])?,
         };
 
@@ -112,6 +118,7 @@ pub(super) fn widen_subqueries(operand: Expr, semantics: Semantics) -> Result<Ex
 pub(super) fn widen_case(
     expr: &Expr,
     schema: &DFSchema,
+    semantics: Semantics,
     may_cast: impl Fn(&Expr) -> bool,
 ) -> Option<Expr> {
     let Expr::Case(case) = expr else { return None };
@@ -128,7 +135,7 @@ pub(super) fn widen_case(
     let results = widened.when_then_expr.iter_mut().map(|(_, result)| result);
     let results = results.chain(&mut widened.else_expr).zip(types.iter().chain(&otherwise));
     for (index, (result, own)) in results.enumerate() {
-        let is_needed = index == first && lacks_places(own, &common)
+        let is_needed = index == first && is_narrow(own, &common, semantics)
             || own.is_floating() && common.is_decimal();
         if is_needed && may_cast(result) {
             let field = Arc::new(Field::new(IMPLICIT, common.clone(), true));
@@ -195,7 +202,7 @@ fn prefer_doubles(mut union: Union) -> Result<Transformed<Union>> {
 }
 
 /// Changes only the schema, to which the analyzer casts the branches.
-fn widen_union(mut union: Union) -> Result<Transformed<Union>> {
+fn widen_union(mut union: Union, semantics: Semantics) -> Result<Transformed<Union>> {
     let mut has_changed = false;
     let mut fields = Vec::new();
     for (index, (qualifier, field)) in union.schema.iter().enumerate() {
@@ -203,7 +210,7 @@ fn widen_union(mut union: Union) -> Result<Transformed<Union>> {
             type_union_coercion(&common, input.schema().fields().get(index)?.data_type())
         });
         let mut field = Arc::clone(field);
-        if let Some(common) = common.filter(|it| lacks_places(field.data_type(), it)) {
+        if let Some(common) = common.filter(|it| is_narrow(field.data_type(), it, semantics)) {
             Arc::make_mut(&mut field).set_data_type(common);
             has_changed = true;
         }
@@ -226,6 +233,12 @@ fn lacks_places(reported: &DataType, actual: &DataType) -> bool {
                 && (actual.is_decimal() || actual.is_floating())
         }
     }
+}
+
+/// Like [`lacks_places`], and from [`Semantics::V7`] on also if the reported decimal could overflow.
+fn is_narrow(reported: &DataType, actual: &DataType, semantics: Semantics) -> bool {
+    let lacks_digits = reported.is_decimal() && actual.is_decimal() && reported != actual;
+    lacks_places(reported, actual) || semantics >= Semantics::V7 && lacks_digits
 }
 
 fn has_parameter(expr: &Expr) -> bool {

@@ -267,7 +267,7 @@ impl Planner {
             (AVERAGED | MEAN, DataType::Decimal128(_, ..AVERAGED_SCALE)) => {
                 cast(left, decimal(AVERAGED_SCALE))
             }
-            (CASE, _) => branch_types::widen_case(&left, schema, |_| true)
+            (CASE, _) => branch_types::widen_case(&left, schema, self.semantics, |_| true)
                 .unwrap_or_else(|| local_times::widen_case(left, schema)),
             (EPOCH, _) => epochs::exact(left, &own),
             (intervals::JUSTIFY_HOURS, _) => intervals::justify_hours(left),

@@ -58,6 +58,16 @@ fn tokenize(text: &str) -> Result<Vec<TokenWithSpan>> {
     let tokens = Tokenizer::new(&GenericDialect {}, text).tokenize_with_location();
     let mut tokens = tokens.map_err(ParserError::from)?;
     separate_path_operators(&mut tokens);
+    // The tokenizer would read `5#3` as 5 with the alias `#3`.
+    let is_joined = |[number, name]: &[TokenWithSpan; 2]| match (&number.token, &name.token) {
+        (Token::Number(..), Token::Word(it)) => {
+            it.quote_style.is_none() && it.value.starts_with('#')
+        }
+        _ => false,
+    };
+    if tokens.array_windows().any(is_joined) {
+        return Err(ErrorKind::Syntax.error("write a space after the operator #"));
+    }
     for TokenWithSpan { token, .. } in &mut tokens {
         if let Token::Word(word) = token
             && word.keyword == Keyword::USER
