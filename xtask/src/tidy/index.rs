@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 pub(super) const PATH: &str = "docs/README.md";
 
 /// The index links to each of these directories as a whole, not to their pages.
-const EXEMPT_DIRECTORIES: [&str; 3] = ["docs/adr/", "docs/benchmarks/", "docs/design/"];
+const EXEMPT_DIRECTORIES: [&str; 2] = ["docs/benchmarks/", "docs/design/"];
 
 /// Returns a message if `file` is a page of the manual and is not among the `listed` paths.
 pub(super) fn check(file: &str, listed: &BTreeSet<String>) -> Option<String> {

@@ -1,5 +1,5 @@
 //! A group commit round that syncs segment files: one by one on several threads, or with one sync
-//! of the whole volume (`docs/adr/0002-group-commit.md`).
+//! of the whole volume (`docs/design/group-commit.md`).
 
 use super::{Committer, CommitterRole, Participant};
 use keld_env::Monotonic;
@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 /// The number of file syncs at which a round of disk syncs (group commit) syncs the whole file
-/// system volume in one call instead of each file (`docs/adr/0002-group-commit.md`).
+/// system volume in one call instead of each file (`docs/design/group-commit.md`).
 pub(super) const VOLUME_SYNCS_MIN: usize = 16;
 
 /// The same number for a saturated disk, where a volume sync needs about half the device writes
