@@ -22,6 +22,9 @@ pub(crate) enum Quantity {
     Rate,
     /// Shorter is better.
     Time,
+    /// A time that counts from a request's place in a fixed rate. For a subject that cannot keep the
+    /// rate it is a backlog, which grows with the length of the run.
+    ScheduledTime,
     /// Less is better.
     Cost,
 }
@@ -61,6 +64,8 @@ pub(crate) const ROWS_S: Metric = rate("rows_s", "rows/s");
 pub(crate) const CPU_PER_ROW: Metric = cost("cpu_us_row", "connector CPU, µs/row");
 pub(crate) const P50: Metric = time("p50_ms", "p50, ms");
 pub(crate) const P99: Metric = time("p99_ms", "p99, ms");
+pub(crate) const SCHEDULED_P50: Metric = Metric { quantity: Quantity::ScheduledTime, ..P50 };
+pub(crate) const SCHEDULED_P99: Metric = Metric { quantity: Quantity::ScheduledTime, ..P99 };
 pub(crate) const P999: Metric = time("p999_ms", "p99.9, ms");
 pub(crate) const P99_BEFORE: Metric = time("p99_before_ms", "ack p99 before, ms");
 pub(crate) const P99_DURING: Metric = time("p99_after_ms", "ack p99 during the moves, ms");

@@ -5,14 +5,17 @@
 use std::fmt;
 
 use crate::measurement::{Measurement, last_attempts};
-use crate::metric::{Metric, Quantity};
+use crate::metric::{Metric, Quantity, REQUESTS_S};
 use crate::scenario::{Case, ROUNDS, Scenario};
 use crate::stats::Spread;
 use crate::system_under_test::Subject;
 
-/// Medians with overlapping ranges are "about equal" up to this factor. Beyond it, the runs vary
-/// too much to show either equality or a difference.
+/// Medians with overlapping ranges are "about equal" up to this factor. Beyond it, the
+/// comparison gives the factor and says that they overlap.
 const EQUAL_FACTOR_MAX: f64 = 1.1;
+
+/// A subject cannot keep a fixed rate if another one completes requests this many times faster.
+const BACKLOG_FACTOR_MIN: f64 = 1.1;
 
 /// The latest session of a case.
 #[derive(Clone)]
@@ -37,6 +40,8 @@ pub(super) struct Ratio {
     /// The quotient or its inverse, so that Keld is better if it is above 1.
     pub(super) advantage: f64,
     pub(super) ranges_overlap: bool,
+    /// The subject whose figure is the length of a backlog.
+    backlogged: Option<Subject>,
 }
 
 impl<'a> CaseResult<'a> {
@@ -87,12 +92,21 @@ impl<'a> CaseResult<'a> {
     ) -> Option<Ratio> {
         let ours = self.cell(subject, metric)?.spread;
         let theirs = self.cell(reference, metric)?.spread;
+        let rate = |subject| self.cell(subject, REQUESTS_S).map(|cell| cell.spread.median);
+        let backlogged = match (metric.quantity, rate(subject).zip(rate(reference))) {
+            (Quantity::ScheduledTime, Some((a, b))) if a.max(b) > a.min(b) * BACKLOG_FACTOR_MIN => {
+                Some(if a < b { subject } else { reference })
+            }
+            _ => None,
+        };
+
         let quotient = ours.median / theirs.median;
         quotient.is_normal().then_some(Ratio {
             quotient,
             quantity: metric.quantity,
             advantage: if metric.quantity == Quantity::Rate { quotient } else { quotient.recip() },
             ranges_overlap: ours.least <= theirs.most && theirs.least <= ours.most,
+            backlogged,
         })
     }
 }
@@ -142,24 +156,26 @@ impl fmt::Display for Cell {
 }
 
 impl fmt::Display for Ratio {
-    /// Formats as `65 times shorter`, with the larger median divided by the smaller. Names no
-    /// winner if the ranges overlap.
+    /// Formats as `65 times shorter`, with the larger median divided by the smaller.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(subject) = self.backlogged {
+            return write!(f, "{} cannot keep the rate", subject.label());
+        }
+
         let factor = self.quotient.max(self.quotient.recip());
         let times = if factor < 9.95 { format!("{factor:.1}") } else { shown(factor.round()) };
         if times == "1.0" || (self.ranges_overlap && factor <= EQUAL_FACTOR_MAX) {
             return f.write_str("about equal");
         }
-        if self.ranges_overlap {
-            return f.write_str("no clear difference");
-        }
 
         let (better, worse) = match self.quantity {
             Quantity::Rate => ("faster", "slower"),
-            Quantity::Time => ("shorter", "longer"),
+            Quantity::Time | Quantity::ScheduledTime => ("shorter", "longer"),
             Quantity::Cost => ("less", "more"),
         };
-        write!(f, "{times} times {}", if self.advantage > 1.0 { better } else { worse })
+        let word = if self.advantage > 1.0 { better } else { worse };
+        let overlap = if self.ranges_overlap { ", ranges overlap" } else { "" };
+        write!(f, "{times} times {word}{overlap}")
     }
 }
 

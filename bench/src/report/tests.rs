@@ -104,7 +104,8 @@ fn every_ratio_is_the_quotient_of_the_two_printed_medians() {
                 {
                     let quotient =
                         median(cells[column - 1]).unwrap() / median(cell_of(peer)).unwrap();
-                    let is_larger = ["faster", "longer", "more"].contains(&word);
+                    let is_larger =
+                        ["faster", "longer", "more"].iter().any(|it| word.starts_with(it));
                     let factor = if is_larger { quotient } else { quotient.recip() };
                     let decimals = usize::from(times.contains('.'));
                     assert_eq!(times.replace(',', ""), format!("{factor:.decimals$}"), "{cells:?}");
@@ -218,11 +219,28 @@ fn wins_losses_and_overlapping_ranges_are_marked() {
     let cells = |keld: &[f64]| startup_cells(&both(&kafka, keld));
     assert_eq!(cells(&[20.5; 5]), "2,000 (1,900–2,100) | 20.5 (20.5–20.5) | 98 times shorter");
     assert!(cells(&[3000.0; 5]).ends_with("| 1.5 times longer"));
-    assert!(cells(&[2050.0, 3000.0, 3000.0, 3000.0, 3000.0]).ends_with("| no clear difference"));
+    let overlapping = cells(&[2050.0, 3000.0, 3000.0, 3000.0, 3000.0]);
+    assert!(overlapping.ends_with("| 1.5 times longer, ranges overlap"), "{overlapping}");
     assert!(cells(&[2050.0, 2160.0, 2160.0, 2160.0, 2160.0]).ends_with("| about equal"));
     assert!(cells(&[2160.0; 5]).ends_with("| 1.1 times longer"));
     assert!(startup_cells(&both(&[100.0; 5], &[101.0; 5])).ends_with("| about equal"));
     assert!(cells(&[0.0; 5]).ends_with("| 0 (0–0) | "));
+}
+
+#[test]
+fn the_latency_of_a_backlog_gives_no_factor() {
+    let comparison = |kafka_rate: f64| {
+        let mut runs = both(&[8000.0], &[2.0]);
+        for (run, rate) in runs.iter_mut().zip([kafka_rate, 200.0]) {
+            run.scenario = "cloud".to_owned();
+            run.case = "200 records/s beside four cold readers".to_owned();
+            let figures = [("p50_ms", run.figures["start_ms"]), ("requests_s", rate)];
+            run.figures = figures.map(|(key, value)| (key.to_owned(), value)).into();
+        }
+        rows(&block(&runs, "cloud").table)[0][4].to_owned()
+    };
+    assert_eq!(comparison(107.0), "Kafka cannot keep the rate");
+    assert_eq!(comparison(194.0), "4,000 times shorter");
 }
 
 #[test]

@@ -9,7 +9,9 @@ use crate::child_process::{Background, run_client};
 use crate::cloud_volume::CloudVolume;
 use crate::cluster::Cluster;
 use crate::external_programs::Tools;
-use crate::metric::{MB_S, Metric, Metrics, P50, P99, REQUESTS_S, WRITES_PER_MB, derive};
+use crate::metric::{
+    MB_S, Metric, Metrics, P99, REQUESTS_S, SCHEDULED_P50, SCHEDULED_P99, WRITES_PER_MB, derive,
+};
 use crate::page_cache;
 use crate::scenario::{Case, Run, Scenario};
 use crate::setup::{Plan, Setup};
@@ -33,7 +35,7 @@ pub(super) const SCENARIO: Scenario = Scenario {
         }),
         case(
             "2,000 partitions, 5 MB/s",
-            &[P50, P99, WRITES_PER_MB, MB_S],
+            &[SCHEDULED_P50, SCHEDULED_P99, WRITES_PER_MB, MB_S],
             80.0,
             |testbed, subject| {
                 let partitions = testbed.plan().amount(2_000);
@@ -42,7 +44,12 @@ pub(super) const SCENARIO: Scenario = Scenario {
                 measure(testbed, subject, producer, Vec::new())
             },
         ),
-        case("200 records/s beside four cold readers", &[P50, P99], 15.0, beside_cold_readers),
+        case(
+            "200 records/s beside four cold readers",
+            &[SCHEDULED_P50, SCHEDULED_P99],
+            15.0,
+            beside_cold_readers,
+        ),
     ],
     is_soak: false,
 };
