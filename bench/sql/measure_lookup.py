@@ -1,14 +1,10 @@
 """Rate and latency of lookups by key in a materialized view, beside PostgreSQL's primary key."""
 
 import json
-import os
 import random
-import shutil
-import socket
 import tempfile
 import time
-from collections.abc import Iterator
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import closing
 from pathlib import Path
 from statistics import median
 from typing import NamedTuple
@@ -16,7 +12,8 @@ from typing import NamedTuple
 import psycopg  # type: ignore[import-not-found]
 from figures import Figure, Goal, Result
 from kafka_clients import producer
-from processes import TIMEOUT_S, BenchmarkError, progress, run, start, wait_until
+from postgres_server import postgres_program, postgres_server
+from processes import TIMEOUT_S, BenchmarkError, progress, run
 from testbed import Testbed
 
 KEYS = 10_000_000
@@ -43,7 +40,7 @@ class Round(NamedTuple):
 def measure(testbed: Testbed) -> Result:
     keys = max(10, testbed.options.scaled(KEYS))
     round_s = testbed.options.scaled(ROUND_S)
-    with testbed.sql_server() as server, _postgres() as postgres_url:
+    with testbed.sql_server() as server, postgres_server() as postgres_url:
         keld_url = f"postgresql://bench@127.0.0.1:{server.connection.info.port}/keld"
         tables = {
             "small": Table(keld_url, "few_accounts", keys // 10),
@@ -133,7 +130,7 @@ def _round(testbed: Testbed, table: Table, clients: int, duration_s: int) -> Rou
     with tempfile.TemporaryDirectory(dir=testbed.directory) as name:
         script = Path(name, "lookup.sql")
         script.write_text(f"\\set id random(0, {table.keys - 1})\n{QUERY.format(table=table.name, key=':id')}\n")
-        command: list[str | Path] = [_program("pgbench"), "--no-vacuum", "--protocol=prepared", "--file", script]
+        command: list[str | Path] = [postgres_program("pgbench"), "--no-vacuum", "--protocol=prepared", "--file", script]
         command += [f"--client={clients}", f"--time={duration_s}", "--log", f"--log-prefix={name}/latencies"]
         rate = float(run([*command, table.url]).partition("tps = ")[2].split()[0])
 
@@ -146,46 +143,3 @@ def _round(testbed: Testbed, table: Table, clients: int, duration_s: int) -> Rou
 def _query_rss_mb(pids: list[int]) -> float:
     """The peak of the server's child, which has the sessions and the indexes."""
     return int(Path(f"/proc/{pids[-1]}/status").read_text().partition("VmHWM:")[2].split()[0]) * 1024 / 1e6
-
-
-def _program(name: str) -> Path:
-    """A program of the newest PostgreSQL in Debian's location, or else the one on `PATH`."""
-    installed = sorted(Path("/usr/lib/postgresql").glob(f"*/bin/{name}"), key=lambda it: float(it.parts[-3]))
-    if not (found := installed[-1] if installed else shutil.which(name)):
-        raise BenchmarkError(f"{name} is missing: install PostgreSQL's server")
-    return Path(found)
-
-
-@contextmanager
-def _postgres() -> Iterator[str]:
-    """Starts an empty server, and returns its URL."""
-    with ExitStack() as stack:
-        # The user `postgres` may be unable to reach the testbed's directory.
-        directory = Path(stack.enter_context(tempfile.TemporaryDirectory()))
-        as_owner: list[str | Path] = []
-        if os.getuid() == 0:
-            shutil.chown(directory, "postgres")
-            as_owner = ["setpriv", "--reuid=postgres", "--regid=postgres", "--clear-groups"]
-        data = directory / "data"
-        settings = ["-U", "bench", "-A", "trust", "-E", "UTF8", "--locale=C", "--no-sync"]
-        run([*as_owner, _program("initdb"), "-D", data, *settings])
-
-        with socket.create_server(("127.0.0.1", 0)) as unused:
-            port = unused.getsockname()[1]
-        command = [*as_owner, _program("postgres"), "-D", data, "-h", "127.0.0.1", "-k", "", "-p", str(port)]
-        process = stack.enter_context(start([*command, "--max_wal_size=4GB"], directory / "postgres.log"))
-        # A killed server would leave its workers and its shared memory behind.
-        stack.callback(process.child.wait, TIMEOUT_S)
-        stack.callback(process.child.terminate)
-        url = f"postgresql://bench@127.0.0.1:{port}/postgres"
-
-        def is_ready() -> bool:
-            process.check_running()
-            try:
-                psycopg.connect(url).close()
-            except psycopg.OperationalError:
-                return False
-            return True
-
-        wait_until("PostgreSQL to start", is_ready)
-        yield url

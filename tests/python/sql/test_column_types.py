@@ -84,6 +84,8 @@ class Views(ViewTest):
     def assert_equals_query(self, view: str, query: str) -> list[tuple]:
         found = self.current(view)
         self.assertEqual(found, sorted(self.sql(query)))
+        # After a rebuild, the count is unknown until the server's first report.
+        eventually(f"a report on {view}", lambda: self.status(view)["bad_records"] is not None)
         self.assertEqual(self.status(view)["bad_records"], 0)
         return found
 

@@ -11,6 +11,7 @@ import pathlib
 import re
 import signal
 import subprocess
+import threading
 import urllib.parse
 import urllib.request
 import uuid
@@ -81,8 +82,8 @@ class Lookups(ViewTest):
     def find(self, query, *values):
         return self.connection.execute(query, values, prepare=True).fetchall()
 
-    def assert_compiled(self, query, values, rows):
-        """Repeated executions return `rows`, with one fetch each and none of the requests of planning."""
+    def assert_compiled(self, query, values, rows, fetches_min=200):
+        """Repeated executions return `rows`, with at most one fetch each and none of the requests of planning."""
         for _ in range(2):
             self.assertEqual(self.find(query, *values), rows)
         before = requests()
@@ -90,7 +91,7 @@ class Lookups(ViewTest):
             self.assertEqual(self.find(query, *values), rows)
         made = requests() - before
         self.assertLess(made["ListOffsets"], 100, (query, made))
-        self.assertIn(made["Fetch"], range(200, 300), (query, made))
+        self.assertIn(made["Fetch"], range(fetches_min, 300), (query, made))
 
     def test_random_changes_give_the_rows_of_a_scan(self):
         random = seeded()
@@ -102,18 +103,25 @@ class Lookups(ViewTest):
         headers = {}
         # The keys and partitions whose next event may leave the large value out.
         present = set()
+        # The timestamps order events across partitions, and no truncation may precede such an event's row.
+        truncated_ms = unchanged_ms = 0
 
         def emit(number, operation, partition, more_headers=()):
-            nonlocal clock
+            nonlocal clock, truncated_ms, unchanged_ms
             clock += random.choice([0, 1, 5])
+            timestamp = clock - random.choice([0, 0, 9])
+            if operation == "t":
+                timestamp = max(timestamp, unchanged_ms + 1)
+                truncated_ms = max(timestamp, truncated_ms)
             row = {"id": number, "n": random.randrange(1000), "large": f"text {clock}"}
             if operation == "u" and (number, partition) in present and random.random() < 0.5:
                 row["large"] = UNCHANGED
+                unchanged_ms = max(timestamp, unchanged_ms)
             has_row = operation in ("u", "r")
-            (present.add if has_row else present.discard)((number, partition))
+            (present.add if has_row and timestamp > truncated_ms else present.discard)((number, partition))
             event = {"before": None, "after": row if has_row else None, "source": {"lsn": clock}, "op": operation}
             key = None if operation == "t" else f'{{"id":{number}}}'
-            options = {"partition": partition, "timestamp": clock - random.choice([0, 0, 9])}
+            options = {"partition": partition, "timestamp": timestamp}
             send("items", event if operation else None, key, headers=headers | dict(more_headers), **options)
 
         for number in range(8):
@@ -149,6 +157,28 @@ class Lookups(ViewTest):
                 self.assertEqual([tuple(report["row"].values())] if report["row"] else [], rows, step)
                 self.assertEqual(report["scanned_offsets"], 0, step)
 
+    def test_an_unchanged_value_is_not_taken_from_a_row_that_another_partition_has_truncated(self):
+        create("notes", partitions=2, config={"retention.ms": "-1"})
+
+        def emit(second, partition, operation, text=None):
+            event = {"before": None, "after": text and {"id": 1, "text": text}, "source": {}, "op": operation}
+            send("notes", event, text and '{"id":1}', partition=partition, timestamp=NEW_YEAR_MS + second * 1000)
+            flush()
+
+        lookup = "select text from latest(notes) where id = 1"
+        emit(1, 0, "c", "former")
+        emit(2, 0, "u", UNCHANGED)
+        self.assertEqual(self.find(lookup), [("former",)])
+
+        # A filter has dropped the row's second insert.
+        emit(4, 0, "u", UNCHANGED)
+        emit(3, 1, "t")
+        for query in (lookup, "select text from latest(notes)"):
+            with self.assertRaisesRegex(psycopg.Error, "lacks a large value"):
+                self.find(query)
+        emit(5, 0, "u", "whole")
+        self.assertEqual(self.find(lookup), [("whole",)])
+
     def test_views_are_found_by_their_key_columns(self):
         create("clients", config=COMPACTED)
         create("sales", partitions=3, config=COMPACTED)
@@ -166,8 +196,9 @@ class Lookups(ViewTest):
         )
 
         by_day = "select n + 1 from daily d where d.region = %s and day = %s limit 1"
-        self.assert_compiled(by_day, ["eu", datetime.date(2026, 1, 2)], [(51,)])
-        self.assert_compiled("select * from named where id = %s and name <> 'Bob'", [117], [(117, "Anna")])
+        self.assert_compiled(by_day, ["eu", datetime.date(2026, 1, 2)], [(51,)], fetches_min=1)
+        by_id = "select * from named where id = %s and name <> 'Bob'"
+        self.assert_compiled(by_id, [117], [(117, "Anna")], fetches_min=1)
         self.assertIn("index=[id]", str(self.sql("explain select * from named where id = 117")))
         self.assertEqual(self.sql("select name from named where id = 117"), [("Anna",)])
         self.assertEqual(self.find("select id from named where id = %s", None), [])
@@ -179,13 +210,43 @@ class Lookups(ViewTest):
         flush()
         self.sql("wait for daily", "wait for named")
         self.assertEqual(self.find(by_day, "eu", datetime.date(2026, 1, 2)), [(50,)])
-        self.assertEqual(self.find("select * from named where id = %s and name <> 'Bob'", 117), [])
+        self.assertEqual(self.find(by_id, 117), [])
         row = json.loads(get("daily", '["eu","2026-01-01"]', "--server", f"http://127.0.0.1:{self.server.port}").stdout)
         self.assertEqual(row, {"region": "eu", "day": "2026-01-01", "n": 50})
 
         self.sql("drop materialized view daily", "drop materialized view named")
         with self.assertRaises(psycopg.errors.UndefinedTable):
             self.find(by_day, "eu", datetime.date(2026, 1, 2))
+
+    def test_a_lookup_in_a_busy_view_is_not_behind_an_earlier_statement(self):
+        create("beats", [{"id": 1}])
+        self.sql("create materialized view beaten as select id, count(*) as n from beats group by 1", "wait for beaten")
+        query = "select n from beaten where id = %s"
+        is_done = threading.Event()
+
+        def keep_a_recent_round():
+            with self.server.connect() as other:
+                while not is_done.is_set():
+                    other.execute(query, [1], prepare=True)
+
+        with ThreadPoolExecutor() as threads:
+            busy = threads.submit(keep_a_recent_round)
+            try:
+                for count in range(2, 12):
+                    send("beats", {"id": 1})
+                    flush()
+                    if count % 2:
+                        self.sql("wait for beaten")
+                        self.assertEqual(self.find(query, 1), [(count,)])
+                        continue
+                    scanned = 0
+                    while scanned < count:
+                        [(scanned,)] = self.sql("select max(n) from beaten")
+                        self.assertGreaterEqual(self.find(query, 1), [(scanned,)])
+            finally:
+                is_done.set()
+            busy.result()
+        self.sql("drop materialized view beaten")
 
     def test_only_committed_records_count(self):
         create("balances", partitions=3, config=COMPACTED)

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::fmt;
 
-use keld_schemas::json::ROOT_CAPACITY;
+use keld_schemas::json::{ROOT_CAPACITY, simple_length};
 use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, MapAccess, Visitor};
 use serde_json::{Map, Value};
 
@@ -39,10 +39,51 @@ impl Selection {
     pub(crate) fn read(&self, bytes: &[u8]) -> serde_json::Result<Value> {
         let text = std::str::from_utf8(bytes).ok().filter(|text| text.starts_with('{'));
         let Some(text) = text else { return serde_json::from_slice(bytes) };
+        if let Some(fields) = self.read_flat(text) {
+            return Ok(fields.into());
+        }
 
         let mut reader = serde_json::Deserializer::from_str(text);
         let fields = reader.deserialize_map(self)?;
         reader.end().map(|()| fields.into())
+    }
+
+    /// The fast path for one object without escapes, exponents or nested values. Returns `None` for
+    /// any other text, valid or not.
+    fn read_flat(&self, text: &str) -> Option<Map<String, Value>> {
+        let mut rest = text.strip_prefix('{')?.strip_suffix('}')?;
+        if memchr::memchr3(b'{', b'[', b'\\', rest.as_bytes()).is_some() {
+            return None;
+        }
+
+        let mut fields = Map::with_capacity(self.capacity());
+        loop {
+            let name = unquoted(take_scalar(&mut rest)?)?;
+            rest = rest.strip_prefix(':')?;
+            let value = take_scalar(&mut rest)?;
+            if self.has(name) {
+                let value = match unquoted(value) {
+                    Some(text) => text.into(),
+                    None => {
+                        value.parse::<u64>().map(Value::from).or_else(|_| value.parse()).ok()?
+                    }
+                };
+                fields.insert(name.to_owned(), value);
+            } else if WRAPPER.contains(&name) {
+                return None;
+            }
+            match rest.strip_prefix(',') {
+                Some(next) => rest = next,
+                None => return rest.is_empty().then_some(fields),
+            }
+        }
+    }
+
+    fn capacity(&self) -> usize {
+        match self {
+            Self::All => ROOT_CAPACITY,
+            Self::Fields(names) => names.len(),
+        }
     }
 
     /// The path `.a.b` also selects a field with the name `a.b`.
@@ -51,6 +92,21 @@ impl Selection {
         let mut rests = names.iter().filter_map(|name| field.strip_prefix(name.as_str()));
         rests.any(|rest| rest.is_empty() || rest.starts_with('.'))
     }
+}
+
+/// Splits a string, a number or a literal off the start of `text`.
+#[inline]
+fn take_scalar<'a>(text: &mut &'a str) -> Option<&'a str> {
+    let start = text.strip_prefix(' ').unwrap_or(text);
+    let literal = || ["null", "true", "false"].into_iter().find(|it| start.starts_with(it));
+    let length = simple_length(start.as_bytes()).or_else(|| literal().map(str::len))?;
+    let (scalar, rest) = start.split_at_checked(length)?;
+    *text = rest;
+    Some(scalar)
+}
+
+fn unquoted(scalar: &str) -> Option<&str> {
+    scalar.strip_prefix('"')?.strip_suffix('"')
 }
 
 impl<'de> Visitor<'de> for &Selection {
@@ -65,10 +121,7 @@ impl<'de> Visitor<'de> for &Selection {
         let may_be_wrapper = next.as_deref().is_some_and(|name| WRAPPER.contains(&name));
         let selection = if may_be_wrapper { &Selection::All } else { self };
 
-        let mut fields = Map::with_capacity(match selection {
-            Selection::All => ROOT_CAPACITY,
-            Selection::Fields(names) => names.len(),
-        });
+        let mut fields = Map::with_capacity(selection.capacity());
         while let Some(name) = next {
             if selection.has(&name) {
                 fields.insert(name.into_owned(), map.next_value()?);
@@ -130,6 +183,27 @@ mod tests {
         };
         for text in texts {
             assert_eq!(shown(read_json(text)), shown(serde_json::from_slice(text)));
+        }
+    }
+
+    #[test]
+    fn a_flat_object_with_any_byte_changed_is_read_as_by_serde_json() {
+        let flat =
+            r#"{"a":10, "é": "x,y","c":-0,"d":1.50,"a":null,"e":true,"f":18446744073709551616}"#;
+        assert!(Selection::All.read_flat(flat).is_some());
+        let only = Selection::Fields(vec!["d".to_owned()]);
+
+        for (at, byte) in (0..flat.len()).flat_map(|at| (0..=0x80).map(move |byte| (at, byte))) {
+            for replaced in [at..at, at..at + 1] {
+                let mut text = flat.as_bytes().to_vec();
+                text.splice(replaced, (byte < 0x80).then_some(byte));
+                let expected = serde_json::from_slice::<Value>(&text).ok();
+                let shown = |value: &Option<Value>| value.as_ref().map(Value::to_string);
+                let case = text.escape_ascii();
+                assert_eq!(shown(&read_json(&text).ok()), shown(&expected), "{case}");
+                let field = |value: Option<Value>| value.map(|it| it["d"].clone());
+                assert_eq!(field(only.read(&text).ok()), field(expected), "{case}");
+            }
         }
     }
 

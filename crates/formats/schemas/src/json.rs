@@ -5,7 +5,6 @@
 //! duplicate key wins.
 
 use indexmap::IndexMap;
-use std::fmt::Write as _;
 
 /// The maximum nesting depth of arrays and objects. It bounds all recursion over values.
 pub const DEPTH_MAX: usize = 200;
@@ -250,13 +249,33 @@ pub fn write_string(text: &str, out: &mut String) {
             b'\r' => out.push_str("\\r"),
             b'\t' => out.push_str("\\t"),
             control => {
-                // Writing to a `String` cannot fail.
-                let _ = write!(out, "\\u{control:04X}");
+                out.push_str(if control < 0x10 { "\\u000" } else { "\\u001" });
+                out.push(char::from(b"0123456789ABCDEF"[usize::from(control & 0xf)]));
             }
         }
         rest = escaped.get(1..).unwrap_or_default();
     }
     out.push('"');
+}
+
+/// The length of the integer, decimal fraction or string without escapes at the start of `json`.
+/// The caller must check the text after a number.
+#[inline]
+pub fn simple_length(json: &[u8]) -> Option<usize> {
+    let digits = |from: usize| {
+        json.get(from..).unwrap_or_default().iter().take_while(|it| it.is_ascii_digit()).count()
+    };
+    if *json.first()? == b'"' {
+        let end = 1 + string_end(&json[1..])?;
+        return (json[end] == b'"').then_some(end + 1);
+    }
+    let start = usize::from(json[0] == b'-');
+    let mut end =
+        start + Some(digits(start)).filter(|it| *it == 1 || (*it > 1 && json[start] != b'0'))?;
+    if json.get(end) == Some(&b'.') {
+        end += 1 + Some(digits(end + 1)).filter(|it| *it > 0)?;
+    }
+    (!matches!(json.get(end), Some(b'e' | b'E'))).then_some(end)
 }
 
 /// The position of the first quote, backslash or control character. It tests eight bytes at a time.

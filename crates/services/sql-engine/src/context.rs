@@ -1,8 +1,11 @@
 //! The cluster as one statement sees it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::task::Poll;
 use std::time::Duration;
 
 use keld_client::{
@@ -240,6 +243,11 @@ impl StatementContext {
         // do not fire, and its batches can be ready without end.
         let now = clock.monotonic();
         if now < deadline {
+            // Work that is done at once, such as most lookups, needs no timer.
+            let mut work = pin!(work);
+            if let Poll::Ready(result) = poll_fn(|it| Poll::Ready(work.as_mut().poll(it))).await {
+                return result;
+            }
             tokio::select! {
                 biased;
                 () = timer::sleep(clock, deadline - now) => {}

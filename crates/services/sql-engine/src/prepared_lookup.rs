@@ -156,7 +156,11 @@ impl PreparedLookup {
         let Some(key) = self.key_values(values).and_then(|it| self.reader.columns.key(it)) else {
             return Ok(None);
         };
-        let Some(found) = self.reader.find(&self.connections, &key).await? else { return Ok(None) };
+        let now = context.client().env().clock.monotonic();
+        let since = self.reader.oldest_allowed(now);
+        let Some(found) = self.reader.find(&self.connections, &key, since).await? else {
+            return Ok(None);
+        };
 
         let mut decoder = match self.decoder.take() {
             Some(decoder) => decoder,
@@ -176,7 +180,6 @@ impl PreparedLookup {
         let rows = self.pipeline.run(&decoder.finish()?)?;
         self.decoder = Some(decoder);
 
-        let now = context.client().env().clock.monotonic();
         let table_state = (found.is_snapshot_open, found.trimmed);
         let is_recent =
             |it: &&Warnings| it.table_state == table_state && now < it.found_at + WARNINGS_AGE_MAX;

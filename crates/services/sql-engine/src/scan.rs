@@ -242,7 +242,8 @@ impl Scan {
         let (Some(mut reader), Some(key)) = (self.index.clone(), &self.key) else {
             return Ok(None);
         };
-        let found = reader.find(&self.context, key).await?;
+        let now = self.context.client().env().clock.monotonic();
+        let found = reader.find(&self.context, key, now).await?;
         // The index may already have a partition that the statement does not know.
         let found = found.filter(|it| it.records.iter().all(|(index, _)| *index < ranges.len()));
         let Some(found) = found else { return Ok(None) };

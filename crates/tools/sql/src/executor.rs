@@ -82,7 +82,11 @@ pub(crate) async fn run_query(
     if !query.is_catalog() {
         keld_sql_views::warn_about_views(context, &planned.tables).await;
     }
-    Box::pin(session.start(context, query, &mut planned, values)).await
+    let rows = Box::pin(session.start(context, query, &mut planned, values)).await;
+    if let Some(indexes) = indexes {
+        indexes.shared.note_read();
+    }
+    rows
 }
 
 impl Executor {
@@ -100,6 +104,12 @@ impl Executor {
             self.check_writable()?;
         }
         let response = context.within_timeout(self.dispatch(context, statement)).await;
+        let has_waited = matches!(statement, Statement::WaitFor(_));
+        if let Some(indexes) = &self.indexes
+            && (has_waited || change_of(statement).is_some())
+        {
+            indexes.shared.note_read();
+        }
         // A statement that fails may have made a part of its change.
         self.has_block_changed |= self.session.settings.is_in_block()
             && context.progress().has_changed_definition.load(Ordering::Relaxed);

@@ -46,9 +46,11 @@ impl Type {
     }
 
     pub(super) fn decimal_scale(&self) -> Option<i64> {
+        // Each decoded value asks, and a search of these few names is faster than their hash.
+        let property = |name: &str| Some(self.properties.iter().find(|it| it.0 == name)?.1);
         let is_decimal = matches!(self.kind, Kind::Bytes | Kind::Fixed(..))
-            && self.properties.get("logicalType").and_then(Json::as_str) == Some("decimal");
-        is_decimal.then(|| self.properties.get("scale").and_then(Json::as_i64).unwrap_or(0))
+            && property("logicalType").and_then(Json::as_str) == Some("decimal");
+        is_decimal.then(|| property("scale").and_then(Json::as_i64).unwrap_or(0))
     }
 
     /// The binary form of a decimal.

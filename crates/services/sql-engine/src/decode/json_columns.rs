@@ -15,9 +15,10 @@ use datafusion::arrow::buffer::{NullBuffer, OffsetBuffer};
 use datafusion::arrow::datatypes::Field;
 use datafusion::arrow::error::ArrowError;
 use jiter::{Jiter, JiterError, NumberInt, Peek};
+use keld_schemas::json::simple_length;
 use keld_schemas::{Leaf, LogicalType, TimeUnit, TypeTree, UnlikelyTime};
 
-use super::object_shape::{ObjectShape, simple_decimal, simple_integer, simple_length};
+use super::object_shape::{ObjectShape, simple_decimal, simple_integer};
 use super::type_search::Misfit;
 use crate::table::Encodings;
 use crate::types::{Column, ColumnType, PATH_SEPARATOR, PRECISION_MAX, UTC, scalars};

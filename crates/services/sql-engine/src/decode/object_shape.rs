@@ -3,8 +3,6 @@
 //! Parsing keys takes almost half the time of a scan. With a known shape, the text between two
 //! values is only compared.
 
-use keld_schemas::json::string_end;
-
 /// The most objects that are decoded without a shape after a series of misses.
 const PAUSE_MAX: u32 = 256;
 
@@ -60,25 +58,6 @@ impl ObjectShape {
         self.text.extend_from_slice(end);
         self.is_complete = true;
     }
-}
-
-/// The length of the integer, decimal fraction or string without escapes at the start of `json`.
-/// [`ObjectShape::walk`] checks the text after a number.
-pub(super) fn simple_length(json: &[u8]) -> Option<usize> {
-    let digits = |from: usize| {
-        json.get(from..).unwrap_or_default().iter().take_while(|it| it.is_ascii_digit()).count()
-    };
-    if *json.first()? == b'"' {
-        let end = 1 + string_end(&json[1..])?;
-        return (json[end] == b'"').then_some(end + 1);
-    }
-    let start = usize::from(json[0] == b'-');
-    let mut end =
-        start + Some(digits(start)).filter(|it| *it == 1 || (*it > 1 && json[start] != b'0'))?;
-    if json.get(end) == Some(&b'.') {
-        end += 1 + Some(digits(end + 1)).filter(|it| *it > 0)?;
-    }
-    (!matches!(json.get(end), Some(b'e' | b'E'))).then_some(end)
 }
 
 /// The value and the length of the integer at the start of `json`, if it has at most 18 digits, no

@@ -16,7 +16,7 @@ use keld_record::Record;
 use keld_transport::timer;
 use parking_lot::Mutex;
 
-use crate::table::TableSpec;
+use crate::table::{RowSource, TableSpec};
 use crate::{Planned, Result, Settings, StatementContext};
 use index::Index;
 use store::Stores;
@@ -53,6 +53,9 @@ const ABANDONED_MAX: Duration = Duration::from_secs(10 * 60);
 /// How long after a fetch of its own a session may share those of others.
 const AUTHORIZATION_MAX: Duration = Duration::from_secs(1);
 
+/// How much older than a compiled lookup in a view its round may be. A view is behind its inputs anyway.
+const VIEW_ROUND_AGE_MAX: Duration = Duration::from_millis(10);
+
 /// The indexes of one server.
 pub struct KeyIndexes {
     stores: Arc<Stores>,
@@ -60,6 +63,8 @@ pub struct KeyIndexes {
     connections: Arc<StatementContext>,
     /// Each index with its [`identity`].
     indexes: Mutex<Vec<(TableSpec, Arc<Index>)>>,
+    /// When a statement of this server last read the cluster by other means.
+    last_read: Mutex<Monotonic>,
 }
 
 /// One user's lookups in one table.
@@ -79,7 +84,15 @@ impl KeyIndexes {
             stores: Arc::new(Stores::new(directory)),
             connections: StatementContext::new(client, Settings::default()),
             indexes: Mutex::default(),
+            last_read: Mutex::new(Monotonic::ZERO),
         })
+    }
+
+    /// Makes later lookups see all that a statement has seen. It must be called before the statement
+    /// sends a result.
+    pub fn note_read(&self) {
+        let mut last_read = self.last_read.lock();
+        *last_read = self.connections.client().env().clock.monotonic();
     }
 
     /// Lets `planned` use the indexes. They have only the current rows, so a query must scan if it
@@ -132,7 +145,7 @@ impl KeyIndexes {
                 return;
             }
             if usage.is_abandoned || usage.confirmed + FOLLOW_INTERVAL / 2 < now {
-                index.find(&self.connections, None, &mut false).await;
+                index.find(&self.connections, None, now, &mut false).await;
             }
         }
     }
@@ -171,7 +184,7 @@ async fn load_schemas(
         if missing.is_empty() {
             return Ok(());
         }
-        context.schemas().load(missing).await?;
+        Box::pin(context.schemas().load(missing)).await?;
     }
 }
 
@@ -185,12 +198,23 @@ impl KeyReader {
         Self { indexes, table, columns, index: Weak::new(), authorized_until: None }
     }
 
-    /// Finds `key` among all records that were committed before this call, and loads their schemas.
+    /// The time up to which a compiled lookup that begins `now` must see the committed records.
+    pub(crate) fn oldest_allowed(&self, now: Monotonic) -> Monotonic {
+        match self.table.rows {
+            RowSource::View => {
+                now.saturating_sub(VIEW_ROUND_AGE_MAX).max(*self.indexes.last_read.lock())
+            }
+            _ => now,
+        }
+    }
+
+    /// Finds `key` among all records that were committed before `since`, and loads their schemas.
     /// `context` has the user's connections.
     pub(crate) async fn find(
         &mut self,
         context: &StatementContext,
         key: &Key,
+        since: Monotonic,
     ) -> Result<Option<Found>> {
         let index = self.index.upgrade().or_else(|| self.indexes.open(&self.table, &self.columns));
         let Some(index) = index else { return Ok(None) };
@@ -199,7 +223,7 @@ impl KeyReader {
         let now = context.client().env().clock.monotonic();
         let was_authorized = self.authorized_until.take_if(|until| now < *until);
         let mut is_authorized = was_authorized.is_some();
-        let Some(found) = index.find(context, Some(key), &mut is_authorized).await else {
+        let Some(found) = index.find(context, Some(key), since, &mut is_authorized).await else {
             return Ok(None);
         };
         self.authorized_until = was_authorized.or(Some(now + AUTHORIZATION_MAX));

@@ -10,7 +10,7 @@ use keld_record::{Header, Record};
 use keld_schemas::TypesHeader;
 
 use super::range_reader::size;
-use super::removals::Removals;
+use super::removals::{Order, Removals, order};
 use super::snapshot_end::{self, SourceBoundary};
 use super::{Key, RangeReader, Scan, TrackedReader};
 use crate::change_events::is_replaced;
@@ -27,6 +27,39 @@ const ENTRY_BYTES: usize = 256;
 const SLOW_PASS: Duration = Duration::from_secs(1);
 const PASSES_MAX: usize = 4;
 
+/// The newest record of a key in one partition.
+#[derive(Clone)]
+struct Newest {
+    record: Record,
+    /// If it has got unchanged values: the order of the oldest record that they may be from, and the
+    /// record as it was written.
+    filled: Option<Box<(Order, Record)>>,
+}
+
+impl Newest {
+    fn of(scan: &Scan, record: &Record, previous: Option<&Self>) -> Self {
+        let mut newest = Self { record: detached(record), filled: None };
+        if let Some(previous) = previous
+            && let Some(value) = scan.context.schemas().fill_unchanged(record, &previous.record)
+        {
+            let oldest = previous.filled.as_ref().map(|it| it.0);
+            let oldest = oldest.unwrap_or_else(|| order(&scan.table, &previous.record));
+            newest.filled = Some(Box::new((oldest, newest.record.clone())));
+            replace_value(&mut newest.record, value);
+        }
+        newest
+    }
+
+    fn bytes(&self) -> usize {
+        ENTRY_BYTES + size(&self.record) + self.filled.as_ref().map_or(0, |it| size(&it.1))
+    }
+
+    /// The record, without the values of a row that `truncation` has removed.
+    fn after(self, truncation: Option<Order>) -> Record {
+        self.filled.filter(|it| Some(it.0) < truncation).map_or(self.record, |it| it.1)
+    }
+}
+
 /// Returns the newest record of each key with the index of its range, in the order of the log.
 ///
 /// Within a partition the highest offset is the newest. If a key is in several partitions, the
@@ -38,7 +71,7 @@ pub(super) async fn newest_records(
     memory: &MemoryReservation,
 ) -> Result<Vec<(usize, Record)>> {
     let clock = &*scan.context.client().env().clock;
-    let mut partitions: Vec<HashMap<String, Record>> = vec![HashMap::new(); ranges.len()];
+    let mut partitions: Vec<HashMap<String, Newest>> = vec![HashMap::new(); ranges.len()];
     let mut pass = ranges.to_vec();
     let mut removals = Removals::new(ranges.len());
     let mut boundary = Box::pin(SourceBoundary::find(scan, &mut pass)).await?;
@@ -54,8 +87,7 @@ pub(super) async fn newest_records(
                 let (mut added, mut freed) = (0, 0);
                 for record in records {
                     if removals.add(&scan.table, scan.context.schemas(), index, &record) {
-                        freed +=
-                            newest.drain().map(|(_, it)| size(&it) + ENTRY_BYTES).sum::<usize>();
+                        freed += newest.drain().map(|(_, it)| it.bytes()).sum::<usize>();
                         continue;
                     }
                     let Some(key) = decoder.key(&record) else {
@@ -72,17 +104,11 @@ pub(super) async fn newest_records(
                     if scan.excludes(&key) {
                         continue;
                     }
-                    let mut kept = detached(&record);
-                    if scan.table.is_debezium
-                        && let Some(previous) = newest.get(&*key)
-                        && let Some(filled) =
-                            scan.context.schemas().fill_unchanged(&record, previous)
-                    {
-                        replace_value(&mut kept, filled);
-                    }
-                    added += size(&kept) + ENTRY_BYTES;
+                    let previous = scan.table.is_debezium.then(|| newest.get(&*key)).flatten();
+                    let kept = Newest::of(scan, &record, previous);
+                    added += kept.bytes();
                     let replaced = newest.insert(key.into_owned(), kept);
-                    freed += replaced.map_or(0, |old| size(&old) + ENTRY_BYTES);
+                    freed += replaced.map_or(0, |old| old.bytes());
                 }
                 memory.try_resize(memory.size() + added - freed)?;
             }
@@ -110,7 +136,9 @@ pub(super) async fn newest_records(
     let mut newest: HashMap<String, (usize, Record)> = HashMap::new();
     for (index, records) in partitions.into_iter().enumerate() {
         let is_removed = removals.of_partition(&scan.table, index);
+        let truncation = removals.truncation_elsewhere(index);
         for (key, record) in records {
+            let record = record.after(truncation);
             if is_removed(&record) {
                 continue;
             }
@@ -151,7 +179,7 @@ async fn check_newer_keys(
     scan: &Scan,
     decoder: &RecordDecoder,
     newer: &[OffsetRange],
-    known: &[HashMap<String, Record>],
+    known: &[HashMap<String, Newest>],
 ) -> Result<()> {
     for (range, known) in newer.iter().zip(known) {
         let mut reader = RangeReader::new(scan.context.client(), range.clone());

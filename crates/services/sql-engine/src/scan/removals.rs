@@ -23,9 +23,9 @@ struct PartitionEvents {
 }
 
 /// The timestamp and the LSN, which order change events across partitions.
-type Order = (i64, Option<u64>);
+pub(super) type Order = (i64, Option<u64>);
 
-fn order(table: &TableSpec, record: &Record) -> Order {
+pub(super) fn order(table: &TableSpec, record: &Record) -> Order {
     (record.timestamp, lsn(table, record))
 }
 
@@ -84,14 +84,19 @@ impl Removals {
         table: &'r TableSpec,
         partition: usize,
     ) -> impl Fn(&Record) -> bool + 'r {
-        let others = self.0.iter().enumerate().filter(move |(other, _)| *other != partition);
-        let truncation = others.filter_map(|(_, it)| it.truncation).max();
+        let truncation = self.truncation_elsewhere(partition);
         let snapshot = self.complete_snapshot();
         move |record| {
             self.is_truncated(partition, record)
-                || truncation.is_some_and(|(it, _)| order(table, record) < it)
+                || truncation.is_some_and(|it| order(table, record) < it)
                 || is_replaced(record, snapshot)
         }
+    }
+
+    /// The last `TRUNCATE` event in another partition than `partition`.
+    pub(super) fn truncation_elsewhere(&self, partition: usize) -> Option<Order> {
+        let others = self.0.iter().enumerate().filter(|(other, _)| *other != partition);
+        others.filter_map(|(_, it)| Some(it.truncation?.0)).max()
     }
 
     fn complete_snapshot(&self) -> i64 {

@@ -155,7 +155,9 @@ impl Block {
     ) -> Result<()> {
         let session = executor.session.with_settings(self.pending[0].settings.clone());
         let context = session.begin();
+        let indexes = executor.indexes.clone();
         let mut executor = Executor::new(session, executor.is_read_only);
+        executor.indexes = indexes;
 
         // It is noted first, because a canceled statement may have had its effect.
         let count = self.applied.len();

@@ -152,7 +152,7 @@ impl Connection {
 
     async fn handle(&mut self, message: Frontend) -> Result<(), Failed> {
         let response = match message {
-            Frontend::Query(query) => return self.simple_query(&query.query).await,
+            Frontend::Query(query) => return Box::pin(self.simple_query(&query.query)).await,
             Frontend::Describe(describe) => return self.describe(describe).await,
             Frontend::Execute(execute) => {
                 // The portal is put back only after success, so a failed or canceled query stops.
@@ -239,7 +239,7 @@ impl Connection {
                 .cloned()
                 .ok_or_else(|| missing("prepared statement", &name))?;
             self.prepare_block(&prepared).await?;
-            let (parameters, schema) = prepared.describe(&mut self.executor).await?;
+            let (parameters, schema) = Box::pin(prepared.describe(&mut self.executor)).await?;
             let types =
                 parameters.iter().map(|parameter| parameter.postgres_type().oid()).collect();
             self.socket
@@ -319,7 +319,7 @@ impl Connection {
     /// Lets a statement see the changes that its transaction block has held back.
     async fn prepare_block(&mut self, prepared: &Prepared) -> Result<(), Failed> {
         if let (Some(block), Some(statement)) = (&mut self.block, &prepared.statement) {
-            let warnings = block.prepare(&mut self.executor, statement).await?;
+            let warnings = Box::pin(block.prepare(&mut self.executor, statement)).await?;
             self.socket.warn(warnings).await?;
         }
         Ok(())
@@ -330,6 +330,11 @@ impl Connection {
         if portal.start(&mut self.executor).await?.is_some() {
             return portal.execute(&mut self.socket, limit).await;
         }
+        Box::pin(self.execute_command(portal)).await
+    }
+
+    /// Runs a statement that is no query.
+    async fn execute_command(&mut self, portal: &mut Portal) -> Result<(), Failed> {
         let prepared = Arc::clone(&portal.prepared);
         let Some(statement) = &prepared.statement else {
             return Ok(self

@@ -89,9 +89,18 @@ impl Prepared {
                 return Ok(rows);
             }
         }
+        Box::pin(self.run_planned(executor, context, query, bind)).await
+    }
 
+    async fn run_planned(
+        &self,
+        executor: &mut Executor,
+        context: &Arc<StatementContext>,
+        query: &Query,
+        bind: &Bind,
+    ) -> Result<Rows, Failed> {
         let has_told_types = self.tables.get().is_some();
-        let (mut planned, parameters) = Box::pin(self.plan(executor, context, query)).await?;
+        let (mut planned, parameters) = self.plan(executor, context, query).await?;
         let values = encoding::parameter_values(&parameters, bind)?;
         let indexes = executor.indexes.as_ref();
         self.lookup.note(indexes, context, query, &planned, &scalars(&values)).await;
@@ -195,7 +204,7 @@ impl Portal {
                 Statement::Query(query) => {
                     self.prepared.run(executor, &context, query, &self.bind).await?
                 }
-                other => match executor.execute(&context, other).await? {
+                other => match Box::pin(executor.execute(&context, other)).await? {
                     Response::Rows(rows) => rows,
                     Response::Done(_) => return Ok(None),
                 },

@@ -57,6 +57,18 @@ pub(super) struct Contents {
     /// The values that have recently gained or lost a record key, with the time of that fetch.
     moves: VecDeque<(Monotonic, Digest)>,
     fetched_at: Monotonic,
+    /// The last complete round, until a fetch of the next one is added.
+    pub(super) round: Option<CompleteRound>,
+}
+
+/// The index of a partition, and its last stable offset.
+pub(super) type OpenTransaction = (usize, i64);
+
+pub(super) struct CompleteRound {
+    /// When its first fetch began.
+    pub(super) began: Monotonic,
+    /// The open transactions at that fetch.
+    pub(super) open: Vec<OpenTransaction>,
 }
 
 /// The result of a search.
@@ -88,6 +100,8 @@ struct Version {
     partition: usize,
     /// The lowest offset from which the record may have taken an unchanged value.
     oldest_offset: i64,
+    /// The timestamp of the record at that offset.
+    oldest_timestamp: i64,
     /// The digest of the key columns' values, unless one is null or the record has no row.
     values: Option<Digest>,
     record: Record,
@@ -105,12 +119,14 @@ impl Contents {
             deletions: None,
             moves: VecDeque::new(),
             fetched_at: Monotonic::ZERO,
+            round: None,
         }
     }
 
     /// Notes the time of the fetch whose records follow.
     pub(super) fn begin_fetch(&mut self, now: Monotonic) {
         self.fetched_at = now;
+        self.round = None;
         while self.moves.pop_front_if(|(at, _)| *at + COMMIT_DURATION_MAX < now).is_some() {}
     }
 
@@ -131,7 +147,8 @@ impl Contents {
 
     /// Notes that the index has read up to `ends`. Returns whether about half of its keys or more
     /// are deleted or trimmed, so that building it again would free their space.
-    pub(super) fn caught_up(&mut self, ends: &[i64]) -> bool {
+    pub(super) fn caught_up(&mut self, round: CompleteRound, ends: &[i64]) -> bool {
+        self.round = Some(round);
         let deletions = *self.deletions.get_or_insert(0);
         let offsets = ends.iter().zip(&self.starts).map(|(end, start)| end.abs_diff(*start));
         self.keys > WASTED_KEYS_MIN
@@ -171,7 +188,9 @@ impl Contents {
 
             let previous = versions.iter().position(|it| it.partition == partition);
             let previous = previous.map(|index| versions.swap_remove(index));
-            let mut version = Version { partition, oldest_offset: offset, values, record };
+            let oldest_timestamp = record.timestamp;
+            let mut version =
+                Version { partition, oldest_offset: offset, oldest_timestamp, values, record };
             if let Some(previous) = &previous
                 && table.is_debezium
                 && !self.removals.is_truncated(partition, &previous.record)
@@ -179,6 +198,7 @@ impl Contents {
             {
                 replace_value(&mut version.record, filled);
                 version.oldest_offset = previous.oldest_offset;
+                version.oldest_timestamp = previous.oldest_timestamp;
             }
 
             let old_values = previous.and_then(|it| it.values);
@@ -213,7 +233,15 @@ impl Contents {
             Key::Record(text) => Vec::from_iter(self.current(table, &self.record_key(text))?),
             Key::Columns(values) => self.with_values(table, &self.column_values(values))?,
         };
-        if versions.iter().any(|it| it.oldest_offset < self.starts[it.partition]) {
+        let may_have_removed_values = |it: &Version| {
+            let is_truncated = || {
+                Some((it.oldest_timestamp, None))
+                    <= self.removals.truncation_elsewhere(it.partition)
+            };
+            it.oldest_offset < self.starts[it.partition]
+                || it.oldest_offset < it.record.offset.get() && is_truncated()
+        };
+        if versions.iter().any(may_have_removed_values) {
             return Ok(None);
         }
 
@@ -314,9 +342,10 @@ fn encode(versions: &[Version]) -> Vec<u8> {
     }
 
     let mut out = Vec::with_capacity(256);
-    for Version { partition, oldest_offset, values, record } in versions {
+    for Version { partition, oldest_offset, oldest_timestamp, values, record } in versions {
         out.put_u32(*partition as u32);
         out.put_i64(*oldest_offset);
+        out.put_i64(*oldest_timestamp);
         put(&mut out, values.as_ref().map(|it| &it[..]));
         out.put_i64(record.offset.get());
         out.put_i64(record.timestamp);
@@ -339,6 +368,7 @@ fn decode(input: &mut Bytes) -> io::Result<Version> {
 
     let partition = input.try_get_u32()? as usize;
     let oldest_offset = input.try_get_i64()?;
+    let oldest_timestamp = input.try_get_i64()?;
     let values = take(input)?.and_then(|it| it.first_chunk().copied());
     let mut record = Record {
         offset: Offset::new(input.try_get_i64()?),
@@ -350,7 +380,7 @@ fn decode(input: &mut Bytes) -> io::Result<Version> {
     for _ in 0..input.try_get_u32()? {
         record.headers.push(Header { key: take(input)?.unwrap_or_default(), value: take(input)? });
     }
-    Ok(Version { partition, oldest_offset, values, record })
+    Ok(Version { partition, oldest_offset, oldest_timestamp, values, record })
 }
 
 #[cfg(test)]
@@ -362,6 +392,7 @@ mod tests {
         let version = |partition, bytes: Option<Bytes>| Version {
             partition,
             oldest_offset: 3,
+            oldest_timestamp: 4,
             values: bytes.as_ref().map(|_| [7; 16]),
             record: Record {
                 offset: Offset::new(5),

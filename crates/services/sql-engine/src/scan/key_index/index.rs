@@ -1,11 +1,10 @@
 //! One index, and how lookups bring it up to date.
 //!
 //! A *round* reads up to the last stable offsets of its first fetch. A lookup needs a complete round
-//! that began after the lookup did, so concurrent lookups share one. Each fetch leaves the index
+//! that began after a time of its choice, so concurrent lookups share one. Each fetch leaves the index
 //! consistent, so any caller continues the round of a canceled one.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -14,10 +13,13 @@ use keld_client::{
 };
 use keld_env::Monotonic;
 use keld_transport::timer;
-use parking_lot::{Mutex, RwLock};
+use parking_lot::{MappedRwLockReadGuard, Mutex, RwLock, RwLockReadGuard};
+use tokio::sync::Notify;
 use tokio::task::block_in_place;
 
-use super::contents::{AddError, COMMIT_DURATION_MAX, Contents, Found};
+use super::contents::{
+    AddError, COMMIT_DURATION_MAX, CompleteRound, Contents, Found, OpenTransaction,
+};
 use super::key_columns::{Key, KeyColumns};
 use super::store::Stores;
 use super::tail::{self, Obstacle, Position, Tail};
@@ -37,11 +39,11 @@ pub(super) struct Index {
     topic: TopicName,
     columns: KeyColumns,
     stores: Arc<Stores>,
-    /// Numbers the fetches in the order in which they begin.
-    fetches: AtomicU64,
     cursor: tokio::sync::Mutex<Cursor>,
     /// Changed only by the holder of `cursor`.
     contents: RwLock<Option<Contents>>,
+    /// Wakes all lookups that share a round. One after another, they would all run on one thread.
+    completed: Notify,
     pub(super) usage: Mutex<Usage>,
 }
 
@@ -62,16 +64,11 @@ struct Cursor {
     stamp: Option<Bytes>,
     positions: Vec<Position>,
     leader_epochs: Vec<LeaderEpoch>,
-    /// The first fetch of the unfinished round, and the offsets up to which it reads.
-    round: Option<(u64, Vec<i64>)>,
-    /// The first fetch of the last complete round.
-    complete: u64,
+    /// When the unfinished round began, and the offsets up to which it reads.
+    round: Option<(Monotonic, Vec<i64>)>,
     /// The open transactions at the first fetch of the latest round.
     open: Vec<OpenTransaction>,
 }
-
-/// The index of a partition, and its last stable offset.
-type OpenTransaction = (usize, i64);
 
 /// The sign that a result may have only a part of a transaction. A joined row can move to a record
 /// key in another partition, and is missing or doubled until both have the commit.
@@ -93,15 +90,15 @@ impl Index {
             topic: TopicName::new(table.topic.as_str()),
             columns: columns.clone(),
             stores: Arc::clone(stores),
-            fetches: AtomicU64::new(0),
             cursor: tokio::sync::Mutex::default(),
             contents: RwLock::default(),
+            completed: Notify::new(),
             usage: Mutex::new(Usage { used: now, confirmed: now, is_abandoned: false }),
         }
     }
 
-    /// Catches up as the user of `context`, and searches for `key`. Returns `None` if only a scan can
-    /// give the result.
+    /// Catches up as the user of `context`, unless a round has begun after `since`, and searches for
+    /// `key`. Returns `None` if only a scan can give the result.
     ///
     /// `is_authorized` says whether the user may share the fetch of another. It becomes true with a
     /// fetch of the user's own.
@@ -109,13 +106,14 @@ impl Index {
         &self,
         context: &StatementContext,
         key: Option<&Key>,
+        mut since: Monotonic,
         is_authorized: &mut bool,
     ) -> Option<Found> {
         let clock = &*context.client().env().clock;
         let mut deadline = None;
         let mut awaited: Option<Move> = None;
         loop {
-            let (found, moved) = self.find_in_round(context, key, is_authorized).await?;
+            let (found, moved) = self.find_in_round(context, key, since, is_authorized).await?;
             let Some(moved) = moved else { return Some(found) };
 
             match awaited.as_ref().filter(|it| it.at == moved.at) {
@@ -128,6 +126,7 @@ impl Index {
                 return Some(found);
             }
             timer::sleep(clock, COMMIT_POLL).await;
+            since = clock.monotonic();
         }
     }
 
@@ -135,41 +134,41 @@ impl Index {
         &self,
         context: &StatementContext,
         key: Option<&Key>,
+        since: Monotonic,
         is_authorized: &mut bool,
     ) -> Option<(Found, Option<Move>)> {
         let client = context.client();
         let clock = &*client.env().clock;
-        let earlier = self.fetches.load(Ordering::SeqCst);
         let mut rebuilds = 0;
         let mut failing_since = None;
         loop {
-            let mut cursor = self.cursor.lock().await;
+            let completed = self.completed.notified();
+            if *is_authorized && let Some(contents) = self.current(since) {
+                return self.search(&contents, key?);
+            }
+            let mut cursor = tokio::select! {
+                biased;
+                () = completed, if *is_authorized => continue,
+                cursor = self.cursor.lock() => cursor,
+            };
             if self.usage.lock().is_abandoned {
                 self.clear(&mut cursor);
                 return None;
             }
 
-            let is_current = |cursor: &Cursor| cursor.complete > earlier && cursor.round.is_none();
             let mut fetched = Ok(());
-            if !is_current(&cursor) || !*is_authorized {
-                fetched = self.advance(&mut cursor, context).await;
+            if !*is_authorized || self.current(since).is_none() {
+                fetched = Box::pin(self.advance(&mut cursor, context)).await;
                 *is_authorized |= fetched.is_ok();
             }
 
             let pause = match fetched {
-                Ok(()) if is_current(&cursor) => {
-                    // The next round may fetch during the search, but cannot change the contents.
-                    let contents = self.contents.read();
-                    let open = cursor.open.clone();
-                    drop(cursor);
-
-                    let (contents, key) = contents.as_ref().zip(key)?;
-                    let found = contents.find(&self.table, key);
-                    let found = found.map_err(|error| self.abandon(&error.into())).ok()??;
-                    let moved_at = (found.records.len() != 1).then(|| contents.moved_at(key));
-                    return Some((found, moved_at.flatten().map(|at| Move { at, open })));
-                }
                 Ok(()) => {
+                    if let Some(contents) = self.current(since) {
+                        // The next round may fetch during the search, but cannot change the contents.
+                        drop(cursor);
+                        return self.search(&contents, key?);
+                    }
                     failing_since = None;
                     continue;
                 }
@@ -198,8 +197,22 @@ impl Index {
                 return None;
             }
             timer::sleep(clock, pause).await;
-            client.refresh_topics([self.topic.clone()], false).await.ok()?;
+            Box::pin(client.refresh_topics([self.topic.clone()], false)).await.ok()?;
         }
+    }
+
+    /// The contents, if they are those of a round that began after `since`.
+    fn current(&self, since: Monotonic) -> Option<MappedRwLockReadGuard<'_, Contents>> {
+        let is_current = |it: &&Contents| it.round.as_ref().is_some_and(|it| it.began > since);
+        RwLockReadGuard::try_map(self.contents.read(), |it| it.as_ref().filter(is_current)).ok()
+    }
+
+    fn search(&self, contents: &Contents, key: &Key) -> Option<(Found, Option<Move>)> {
+        let found = contents.find(&self.table, key);
+        let found = found.map_err(|error| self.abandon(&error.into())).ok()??;
+        let moved_at = (found.records.len() != 1).then(|| contents.moved_at(key)).flatten();
+        let moved = moved_at.zip(contents.round.as_ref());
+        Some((found, moved.map(|(at, round)| Move { at, open: round.open.clone() })))
     }
 
     fn clear(&self, cursor: &mut Cursor) {
@@ -221,7 +234,7 @@ impl Index {
         context: &StatementContext,
     ) -> Result<(), Obstacle> {
         let client = context.client();
-        let number = self.fetches.fetch_add(1, Ordering::SeqCst) + 1;
+        let now = client.env().clock.monotonic();
         if !client.metadata().topics.contains_key(&self.topic) {
             client.topic(&self.topic, false).await?;
         }
@@ -230,7 +243,7 @@ impl Index {
 
         let epochs = || topic.partitions.iter().map(|it| it.leader_epoch);
         if cursor.topic_id != Some(topic.id) || !epochs().eq(cursor.leader_epochs.iter().copied()) {
-            Box::pin(self.follow_leaders(cursor, context, topic, number)).await?;
+            Box::pin(self.follow_leaders(cursor, context, topic, now)).await?;
             cursor.leader_epochs = epochs().collect();
         }
 
@@ -240,9 +253,9 @@ impl Index {
         }
         self.usage.lock().confirmed = client.env().clock.monotonic();
 
-        let stable_ends = || (number, tails.iter().map(|it| it.stable_end).collect());
-        let (first, ends) = cursor.round.get_or_insert_with(stable_ends).clone();
-        if first == number {
+        let stable_ends = || (now, tails.iter().map(|it| it.stable_end).collect());
+        let (began, ends) = cursor.round.get_or_insert_with(stable_ends).clone();
+        if began == now {
             let open = tails.iter().enumerate().filter(|(_, it)| it.has_open_transaction);
             cursor.open = open.map(|(partition, it)| (partition, it.stable_end)).collect();
         }
@@ -257,9 +270,10 @@ impl Index {
             }
             None => {
                 cursor.round = None;
-                cursor.complete = first;
+                let round = CompleteRound { began, open: cursor.open.clone() };
                 let is_wasteful =
-                    self.contents.write().as_mut().is_some_and(|it| it.caught_up(&ends));
+                    self.contents.write().as_mut().is_some_and(|it| it.caught_up(round, &ends));
+                self.completed.notify_waiters();
                 if is_wasteful { Err(Obstacle::Outdated) } else { Ok(()) }
             }
         }
@@ -272,7 +286,7 @@ impl Index {
         cursor: &mut Cursor,
         context: &StatementContext,
         topic: &TopicMetadata,
-        number: u64,
+        began: Monotonic,
     ) -> Result<(), Obstacle> {
         let now = context.offsets_now(&self.table.topic).await;
         let now = now.map_err(|error| match error.kind {
@@ -294,7 +308,7 @@ impl Index {
                     now.ranges.iter().map(|it| Position::new(it.start, it.end)).collect();
             }
         }
-        cursor.round = Some((number, now.ranges.iter().map(|it| it.end).collect()));
+        cursor.round = Some((began, now.ranges.iter().map(|it| it.end).collect()));
         Ok(())
     }
 

@@ -109,6 +109,7 @@ impl Stores {
     fn open(&self) -> io::Result<Database> {
         DirBuilder::new().recursive(true).mode(0o700).create(&self.directory)?;
         let builder = Database::builder(self.directory.join(random_name()?));
+        // Only a worker seals a full memtable, so it would grow while a single one compacts.
         let builder = builder.cache_size(CACHE_BYTES).worker_threads(2);
         builder.temporary(true).open().map_err(io::Error::other)
     }
