@@ -43,17 +43,23 @@ const list = (visit, at, columns, { label, empty, key, action }) => {
 
 const about = (kind, name) => (kind === 'cluster' ? { cluster: true } : { [kind]: name });
 
-const allow = (visit, whom) =>
+/** Fails if the list `at` has a row for which `isSame` holds, because the change would replace it. */
+const refuseKnown = async (at, match, isSame, what) => {
+  const { answer } = await look(at, { match, limit: 1e6 });
+  if (answer.some(isSame)) throw new Error(`${what} already exists. Change it in the list.`);
+};
+
+const allow = (visit, isRole) =>
   dialog({
-    heading: 'Create ACL',
+    heading: isRole ? 'Create role' : 'Create ACL',
     action: 'Create',
     fields: [
-      field('Principal', input('principal', { value: whom, required: true, autofocus: true, placeholder: 'anna, Role:billing, or * for all users' })),
+      field(isRole ? 'Role' : 'Principal', input('principal', { required: true, autofocus: true, placeholder: isRole ? 'billing' : 'anna, Role:billing, or * for all users' })),
       field('Permission', select('how', [['allow', 'Allow'], ['deny', 'Deny']], 'allow')),
       field('Operation', select('operations', OPERATIONS.map((one) => [one, one.replaceAll('_', ' ')]), 'read')),
       h('div.row', field('Resource type', select('kind', KINDS, 'topic')), field('Resource name', input('name', { placeholder: 'orders, or orders.*' }), 'End with * to match a prefix.')),
     ],
-    act: ({ principal, how, operations, kind, name }) => visit.change(`rights/${how}`, { principal, operations, ...about(kind, name) }, 'Created the ACL'),
+    act: ({ principal, how, operations, kind, name }) => visit.change(`rights/${how}`, { principal: isRole ? principal.replace(/^(Role:)?/, 'Role:') : principal, operations, ...about(kind, name) }, 'Created the ACL'),
   });
 
 const roleOf = (row) => (row.type.toLowerCase() === 'user' && row.name.startsWith('Role:') ? row.name.slice('Role:'.length) : null);
@@ -71,18 +77,16 @@ const take = (visit, role, members) =>
   });
 
 const rights = (visit) => {
-  const remove = async (row) => {
-    const kind = row.type.toLowerCase();
+  const remove = (row) => {
     if (roleOf(row)) return take(visit, roleOf(row), [row.principal]);
-    // It goes from whatever host, allowed or denied: people see all that goes.
-    const isSame = (other) => ['principal', 'operation', 'type', 'name', 'literal'].every((name) => other[name] === row[name]);
-    const all = await look('rights', { match: row.principal, limit: 100_000 }).then((found) => found.answer.filter(isSame), () => [row]);
+    const { principal, permission, operation, type, host } = row;
+    const request = { principal, operations: operation.toLowerCase(), ...about(type.toLowerCase(), row.name), literal: row.literal === true, [permission.toLowerCase()]: true, host };
     return dialog({
-      heading: all.length === 1 ? 'Delete this ACL?' : 'Delete these ACLs?',
+      heading: 'Delete this ACL?',
       action: 'Delete',
       danger: true,
-      fields: all.map((one) => h('p', `${one.principal}: ${one.permission} ${one.operation} ${one.type} ${nameOf(one)}${one.host === '*' ? '' : ` from ${one.host}`}`)),
-      act: () => visit.change('rights/remove', { principal: row.principal, operations: row.operation.toLowerCase(), ...about(kind, row.name), literal: row.literal === true }, `Deleted ${counted(all.length, 'ACL')}`),
+      fields: h('p', `${principal}: ${permission} ${operation} ${type} ${nameOf(row)}${host === '*' ? '' : ` from ${host}`}`),
+      act: () => visit.change('rights/remove', request, 'Deleted the ACL'),
     });
   };
   return list(
@@ -133,7 +137,7 @@ const roles = (visit) => {
       { name: 'Permissions', of: (row) => (row.rights ?? []).join(', ') || '–' },
       { name: '', of: actions },
     ],
-    { label: 'Roles', empty: "No roles. Create one with `keld role allow billing read -t 'orders.*'`", key: (row) => row.role, action: button('Create role', () => allow(visit, 'Role:'), { class: 'primary' }) },
+    { label: 'Roles', empty: "No roles. Create one with `keld role allow billing read -t 'orders.*'`", key: (row) => row.role, action: button('Create role', () => allow(visit, true), { class: 'primary' }) },
   );
 };
 
@@ -146,7 +150,10 @@ const users = (visit) => {
         !name && field('Username', input('user', { required: true, autofocus: true })),
         field('Password', input('password', { type: 'password', required: true, autocomplete: 'new-password' }), 'Brokers store only a salted hash of the password.'),
       ],
-      act: ({ user, password }) => visit.change('users/password', { user: name ?? user, password }),
+      act: async ({ user, password }) => {
+        if (!name) await refuseKnown('users', user, (row) => row.user === user, `User ${user}`);
+        await visit.change('users/password', { user: name ?? user, password });
+      },
     });
   const remove = (name) =>
     dialog({ heading: `Delete user ${name}?`, action: 'Delete', danger: true, fields: [h('p', 'This deletes the SCRAM credentials of the user. ACLs are kept.')], act: () => visit.change('users/delete', { user: name }) });
@@ -170,11 +177,16 @@ const quotas = (visit) => {
       heading: row.name ? 'Edit quota' : 'Create quota',
       action: 'Save',
       fields: [
-        h('div.row', field('User', input('user', { value: row.user ?? '', autofocus: true }), 'Use * for the default quota.'), field('Client ID', input('client_id', { value: row.client_id ?? '' }))),
-        field('Quota type', select('name', QUOTAS, row.name ?? 'producer_byte_rate')),
+        h('div.row', field('User', input('user', { value: row.user ?? '', autofocus: true, disabled: !!row.name }), 'Use * for the default quota.'), field('Client ID', input('client_id', { value: row.client_id ?? '', disabled: !!row.name }))),
+        field('Quota type', select('name', QUOTAS, row.name ?? 'producer_byte_rate', { disabled: !!row.name })),
         field('Limit', input('value', { type: 'number', min: 0, step: 'any', value: row.value ?? '' }), 'Leave empty to remove the quota.'),
       ],
-      act: ({ user, client_id: client, name, value }) => visit.change('quotas/set', { user: user || null, client_id: client || null, name, value: value || null }),
+      act: async (typed) => {
+        const { user, client_id: client, name, value } = { ...row, ...typed };
+        const key = { user: user || null, client_id: client || null, name };
+        if (!row.name) await refuseKnown('quotas', name, (other) => Object.entries(key).every(([field, own]) => (other[field] ?? null) === own), 'This quota');
+        await visit.change('quotas/set', { ...key, value: value || null });
+      },
     });
   const text = (row) => (row.name.endsWith('byte_rate') ? `${bytes(row.value)}/s` : count(row.value));
   return list(

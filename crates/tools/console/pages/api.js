@@ -60,6 +60,7 @@ const send = async (at, { given = {}, isChange = false, signal } = {}) => {
     response = await fetch(`api/${at}${isChange ? '' : query(given)}`, options);
   } catch (error) {
     if (signal?.aborted) throw error;
+    if (isChange) throw new Trouble('The request got no response.', 'It is not retried. Check whether it took effect before you repeat it.', 0);
     if (session?.cluster) throw new Trouble('Cannot reach the console.', 'Retrying every few seconds. Check that `keld console` is still running.', 0);
     const hint = 'Retrying every few seconds. You can also open the console on another node.';
     throw new Trouble('Cannot reach this node.', hint, 0);

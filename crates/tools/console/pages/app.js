@@ -1,6 +1,5 @@
 import { access } from './access.js';
 import { Trouble, begin, change, connect, session } from './api.js';
-import { audit } from './audit.js';
 import { brokers } from './brokers.js';
 import { clusters, switcher } from './clusters.js';
 import { fill, h, morph } from './dom.js';
@@ -49,6 +48,7 @@ const onDemand = (heading, load) => (visit) => ({
 });
 
 const dashboards = onDemand('Dashboards', () => import('./dashboards.js'));
+const audit = onDemand('Audit log', () => import('./audit.js'));
 const cost = onDemand('Cost', () => import('./cost.js'));
 const views = onDemand('Views', () => import('./views.js'));
 

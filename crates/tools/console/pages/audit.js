@@ -1,4 +1,4 @@
-import { records } from './api.js';
+import { Trouble, records } from './api.js';
 import { h } from './dom.js';
 import { count, counted, time, zone } from './format.js';
 import { badge, button, filter, mainColumn, remedy, table, title, to } from './parts.js';
@@ -8,30 +8,37 @@ const LIMIT = 100;
 
 const KINDS = { change: 'note', refusal: 'critical', login: 'quiet', use: 'quiet', dropped: 'warning' };
 
+// The words that a row shows, and its record does not have.
+const BADGES = new Map([['denied', 'denied|"allowed":false'], ['failed', 'failed|"error":"']]);
+
 const what = (event) => {
   const changes = (event.changes ?? []).map(({ name, before, after }) => `${name}: ${before ?? 'unset'} → ${after ?? 'unset'}`);
   return [event.api, event.resource_type?.toLowerCase(), event.resource, ...changes].filter(Boolean).join(' · ');
 };
 
-export const audit = (visit) => {
+export const page = (visit) => {
   let [events, next, isThere] = [[], null, true];
   const read = async (after, signal) => {
     const found = [];
     const match = visit.given.match ?? '';
-    const find = match.split(/\s+/).filter(Boolean).map((word) => word.replace(/[\\^$.*+?()[\]{}|]/g, '\\$&'));
-    let trouble = null;
+    const find = match.split(/\s+/).filter(Boolean).map((word) => BADGES.get(word.toLowerCase()) ?? word.replace(/[\\^$.*+?()[\]{}|]/g, '\\$&'));
+    let [trouble, following] = [null, null];
     await records(
       { topic: TOPIC, count: LIMIT, after, find, ignore_case: true, raw: true },
       {
         records: (piece) => {
-          next = piece.next;
+          following = piece.next;
           found.push(...piece.records);
         },
         trouble: (told) => { trouble = told; },
       },
       signal,
     );
+    if (trouble && trouble.code !== 'UNKNOWN_TOPIC_OR_PARTITION') throw new Trouble(trouble.error, trouble.hint, 422, trouble.code);
     isThere = !trouble;
+    // A second click has loaded the same events.
+    if (after && after !== next) return;
+    next = following;
     const parsed = found.map((record) => {
       try {
         return { ...JSON.parse(record.value), at: record };

@@ -186,45 +186,75 @@ export const title = (text, ...more) => h('header.title', h('h1', text), more);
 export const values = (form) => Object.fromEntries(new FormData(form));
 
 /** Opens a modal form that names the cluster. It closes unless `act` returns false or fails.
- * `act` gets the form's values, the form, and a signal that aborts when the dialog closes.
- * @param {{ heading: string, fields?: any, action?: string, danger?: boolean, changes?: boolean, wide?: boolean, act: (values: any, form: HTMLFormElement, signal: AbortSignal) => unknown }} options */
-export const dialog = ({ heading, fields = [], action = 'Confirm', danger = false, changes = true, wide = false, act }) => {
+ * `act` gets the form's values without stray spaces, the form, and a signal that aborts when the dialog closes.
+ * `preview` gets the same, and returns what `act` would do. Only its own button then runs `act`, and only until
+ * the next edit. If that preview no longer holds, `act` returns a new one.
+ * @typedef {(values: any, form: HTMLFormElement, signal: AbortSignal) => unknown} Action
+ * @param {{ heading: string, fields?: any, action?: string, danger?: boolean, changes?: boolean, wide?: boolean, preview?: Action, act: Action }} options */
+export const dialog = ({ heading, fields = [], action = 'Confirm', danger = false, changes = true, wide = false, preview, act }) => {
   const isBlocked = changes && session.is_read_only;
-  const confirmation = danger && session.is_production && !isBlocked && h('input', { required: true, autocomplete: 'off', spellcheck: 'false' });
+  const confirmation = danger && session.is_production && !isBlocked && h('input', { required: !preview, autocomplete: 'off', spellcheck: 'false' });
   const error = h('div.error', { role: 'alert', hidden: true });
-  const submit = h(`button.primary${danger ? '.danger' : ''}`, { type: 'submit', disabled: isBlocked }, action);
+  const shown = preview && h('div.preview', { 'aria-live': 'polite' });
   const close = () => element.close();
   const closed = new AbortController();
+  let [edits, isBusy] = [0, false];
+  const enable = () => {
+    apply.disabled = isBlocked || isBusy || Boolean(shown && !shown.firstChild);
+    if (shown) previewButton.disabled = isBlocked || isBusy;
+  };
+  const run = async (work) => {
+    const seen = edits;
+    [isBusy, error.hidden] = [true, true];
+    enable();
+    try {
+      if (work === act && confirmation && confirmation.value !== session.cluster) throw new Error(`${session.cluster} is a production cluster. Type its name to confirm.`);
+      if (work === preview) shown.replaceChildren();
+      const typed = Object.entries(values(form)).map(([name, value]) => [name, form.elements[name].type === 'text' ? value.trim() : value]);
+      const result = await work(Object.fromEntries(typed), form, closed.signal);
+      if (!Array.isArray(result)) result === false || close();
+      else if (seen === edits) {
+        shown.replaceChildren(...result);
+        shown.scrollIntoView({ block: 'nearest' });
+      }
+    } catch (trouble) {
+      error.hidden = false;
+      error.replaceChildren(trouble.message, trouble.hint ? h('p', trouble.hint) : '');
+      error.scrollIntoView({ block: 'nearest' });
+    }
+    isBusy = false;
+    enable();
+  };
+  const previewButton = preview && h('button', { type: 'submit' }, 'Preview');
+  // The second half of a double click has not seen the result of the first.
+  const click = (event) => (event.detail > 1 ? event.preventDefault() : preview && run(act));
+  const apply = h(`button.primary${danger ? '.danger' : ''}`, { type: preview ? 'button' : 'submit', on: { click } }, action);
+  const submit = (event) => {
+    event.preventDefault();
+    run(preview ?? act);
+  };
+  const edit = ({ target }) => {
+    // Escape must not discard what was typed.
+    element.setAttribute('closedby', 'none');
+    if (target === confirmation) return;
+    edits += 1;
+    shown?.replaceChildren();
+    enable();
+  };
   const form = h(
     'form',
-    {
-      on: {
-        submit: async (event) => {
-          event.preventDefault();
-          submit.disabled = true;
-          error.hidden = true;
-          try {
-            if (confirmation && confirmation.value !== session.cluster) throw new Error(`${session.cluster} is a production cluster. Type its name to confirm.`);
-            if ((await act(values(form), form, closed.signal)) !== false) close();
-          } catch (trouble) {
-            error.hidden = false;
-            error.replaceChildren(trouble.message, trouble.hint ? h('p', trouble.hint) : '');
-            error.scrollIntoView({ block: 'nearest' });
-          } finally {
-            submit.disabled = false;
-          }
-        },
-      },
-    },
+    { on: { submit, input: edit } },
     h('h2', heading),
     changes && h('p.cluster', 'Cluster ', h('b', session.cluster ?? session.cluster_id), session.is_production && [' ', badge('warning', 'production')]),
     isBlocked && h('p.error', 'This console is read-only, because it was started with --read-only.'),
     fields,
+    shown,
     confirmation && field('Type the cluster name to confirm', confirmation),
     error,
-    h('footer', button('Cancel', close), submit),
+    h('footer', button('Cancel', close), previewButton, apply),
   );
   const element = h(wide ? 'dialog.wide' : 'dialog', { 'aria-label': heading, on: { close: () => { closed.abort(); element.remove(); } } }, form);
+  enable();
   document.body.append(element);
   element.showModal();
   return element;

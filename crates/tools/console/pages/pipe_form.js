@@ -72,6 +72,7 @@ export const pipeForm = async (visit, stored) => {
   let connector = connectors.find((one) => idOf(one) === id) ?? connectors[0];
   let base = stored?.settings ?? { [connector.direction]: connector.connector };
   let replace = Boolean(stored);
+  let known = stored && JSON.stringify(stored.settings);
   let validations = 0;
   /** @type {Field[]} */
   let fields = [];
@@ -140,12 +141,15 @@ export const pipeForm = async (visit, stored) => {
     act: async () => {
       await validate(true);
       const { pipe, config } = request();
+      const current = async () => JSON.stringify((await look('pipe', { pipe })).answer.settings);
+      if (known && known !== (await current())) throw new Error('Another user has changed this pipe. Cancel, and edit it again.');
       try {
         await visit.change('pipes/create', { pipe, config, replace });
       } catch (error) {
         // A pipe that fails to start is stored nevertheless, so the next attempt must replace it.
         replace ||= await look('pipe', { pipe }).then(({ answer }) => answer.pipe === pipe, () => false);
         nameInput.disabled = replace;
+        if (replace) known = await current().catch(() => known);
         throw error;
       }
       if (!stored) visit.go('pipes', pipe);

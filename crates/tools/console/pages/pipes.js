@@ -1,4 +1,4 @@
-import { look } from './api.js';
+import { Trouble, look } from './api.js';
 import { h } from './dom.js';
 import { time } from './format.js';
 import { anchor, badge, button, dialog, mainColumn, table, tally, title, to } from './parts.js';
@@ -87,6 +87,8 @@ export const pipe = (visit) => {
     every: 3000,
     async load(signal) {
       const told = await look('pipe', { pipe: name }, signal);
+      // The command also explains a connector.
+      if (told.answer.pipe !== name) throw new Trouble(`There is no pipe ${name}.`, null, 404);
       found = told.answer;
       this.command = told.command;
     },

@@ -26,8 +26,8 @@ const position = ({ to, at }) => {
   if (to === 'earliest' || to === 'latest') return to;
   if (to === 'time') return new Date(at).toISOString();
   // The server tells the two apart by their form, so `2` must not pass for a duration.
-  if (/^[-+]?\d+$/.test(at.trim()) !== (to === 'offset')) throw new Error(to === 'offset' ? `“${at}” is not an offset.` : `“${at}” needs a unit, such as 2h or 3d.`);
-  return at.trim();
+  if (/^[-+]?\d+$/.test(at) !== (to === 'offset')) throw new Error(to === 'offset' ? `“${at}” is not an offset.` : `“${at}” needs a unit, such as 2h or 3d.`);
+  return at;
 };
 
 /** The warnings among a preview's notes. The other notes are for the command line.
@@ -54,9 +54,6 @@ const changeTable = (changes) => [
  * @param {{ topic: string, partition: number }} [only] the partition to preselect */
 export const resetOffsets = (visit, { group, members, partitions }, only) => {
   const topics = [...new Set(partitions.map((row) => row.topic))];
-  /** @type {{ request: string, committed: string } | null} */
-  let previewed = null;
-  const preview = h('div.preview', { 'aria-live': 'polite' });
   const at = input('at', { 'aria-label': 'Position', hidden: true });
   const target = select('to', TARGETS, 'earliest');
   target.addEventListener('change', () => {
@@ -67,34 +64,34 @@ export const resetOffsets = (visit, { group, members, partitions }, only) => {
   const choices = [['', 'All topics of this group'], ...topics.map((topic) => [topic, topic])];
   // A group without offsets has no topics to choose from.
   const topic = topics.length === 0 ? input('topic', { required: true }) : select('topic', choices, only?.topic ?? (topics.length === 1 ? topics[0] : ''));
+  let previewed = '';
+  /** @param {{ topic: string, partitions: string, to: string, at: string }} typed */
+  const plan = async (typed) => {
+    const partition = parsePartitions(typed.partitions);
+    if (partition.length > 0 && !typed.topic && topics.length > 1) throw new Error('Choose the topic of these partitions.');
+    const request = { group, topic: typed.topic || null, partition, to: position(typed) };
+    const { answer, said } = await post('groups/reset', { ...request, limit: ALL_ROWS });
+    /** @type {OffsetChange[]} */
+    const changes = answer;
+    // The new offsets are not compared, because the end of a busy topic moves all the time.
+    const earlier = previewed;
+    previewed = JSON.stringify(changes.map((row) => [row.topic, row.partition, row.from]));
+    return { request, changes, isSame: earlier === previewed, shown: [...previewWarnings(said), ...changeTable(changes)] };
+  };
   dialog({
     heading: `Reset offsets of ${group}`,
-    action: 'Preview',
+    action: 'Reset offsets',
     fields: [
       members > 0 && h('p.problem', icon('warning'), ` The group has ${counted(members, 'active member')}. Stop its consumers first, or the brokers reject the reset.`),
       h('div.row', field('Topic', topic), field('Partitions', input('partitions', { value: only?.partition, placeholder: 'All, or a list such as 0, 4-7' }))),
       field('Reset to', target),
       at,
-      preview,
     ],
-    act: async (typed, form) => {
-      const partition = parsePartitions(typed.partitions);
-      if (partition.length > 0 && !typed.topic && topics.length > 1) throw new Error('Choose the topic of these partitions.');
-      const request = { group, topic: typed.topic.trim() || null, partition, to: position(typed) };
-      const { answer, said } = await post('groups/reset', { ...request, limit: ALL_ROWS });
-      /** @type {OffsetChange[]} */
-      const changes = answer;
-      // The new offsets are not compared, because the end of a busy topic moves all the time.
-      const current = { request: JSON.stringify(request), committed: JSON.stringify(changes.map((row) => [row.topic, row.partition, row.from])) };
-      const isSameRequest = previewed?.request === current.request;
-      if (isSameRequest && previewed?.committed === current.committed) {
-        await visit.change('groups/reset', { ...request, execute: true }, `Reset the offsets of ${group} in ${counted(changes.length, 'partition')}`);
-        return true;
-      }
-      previewed = current;
-      preview.replaceChildren(h('p', isSameRequest ? 'The offsets changed after the last preview. Review the new values:' : 'Review the new offsets:'), ...previewWarnings(said), ...changeTable(changes));
-      /** @type {Element} */ (form.querySelector('button.primary')).textContent = 'Reset offsets';
-      return false;
+    preview: async (typed) => [h('p', 'Review the new offsets:'), ...(await plan(typed)).shown],
+    act: async (typed) => {
+      const { request, changes, isSame, shown } = await plan(typed);
+      if (!isSame) return [h('p', 'The offsets changed after the last preview. Review the new values:'), ...shown];
+      return visit.change('groups/reset', { ...request, execute: true }, `Reset the offsets of ${group} in ${counted(changes.length, 'partition')}`);
     },
   });
 };

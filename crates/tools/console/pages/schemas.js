@@ -15,7 +15,7 @@ const LINES_MAX = 4000;
 const lines = (schema) => {
   const text = schema.schema;
   try {
-    return JSON.stringify(JSON.parse(text), null, 2).split('\n');
+    return JSON.stringify(JSON.parse(text, (_, value, { source }) => (typeof value === 'number' ? JSON.rawJSON(source) : value)), null, 2).split('\n');
   } catch {
     return text.trimEnd().split('\n');
   }
@@ -45,6 +45,7 @@ const register = (visit, subject, latest) => {
   const area = h('textarea', { name: 'schema', rows: 14, spellcheck: 'false', required: true });
   area.value = latest ? lines(latest).join('\n') : '{\n  "type": "record",\n  "name": "Order",\n  "fields": [\n    { "name": "id", "type": "long" }\n  ]\n}';
   const format = (latest?.schemaType ?? 'AVRO').toLowerCase();
+  const references = (latest?.references ?? []).map((one) => `${one.name}=${one.subject}:${one.version}`);
   return dialog({
     heading: subject ? `Register a new version of ${subject}` : 'Register schema',
     action: 'Register',
@@ -52,9 +53,10 @@ const register = (visit, subject, latest) => {
       !subject && field('Subject', input('subject', { required: true, autofocus: true, placeholder: 'orders-value' }), 'Most clients use TOPIC-value or TOPIC-key.'),
       field('Format', select('format', FORMATS, format)),
       field('Schema', area),
+      field('References', h('textarea', { name: 'references', rows: 2, spellcheck: 'false' }, references.join('\n')), 'One NAME=SUBJECT:VERSION per line.'),
     ],
     act: async (typed) => {
-      const given = { subject: subject ?? typed.subject, format: typed.format, schema: typed.schema };
+      const given = { subject: subject ?? typed.subject, format: typed.format, schema: typed.schema, reference: typed.references.split('\n').map((line) => line.trim()).filter(Boolean) };
       const { answer } = await post('schemas/check', given).catch((error) => {
         // Without an earlier one there is nothing to follow.
         if (!subject) return { answer: { is_compatible: true } };
@@ -109,6 +111,13 @@ export const subject = (visit) => {
     const later = find(visit.given.later) ?? latest;
     return [find(visit.given.earlier) ?? versions[versions.indexOf(later) - 1] ?? null, later];
   };
+  const setLevel = () =>
+    dialog({
+      heading: `Compatibility of ${name}`,
+      action: 'Save',
+      fields: field('Compatibility level', select('level', LEVELS.map((one) => [one, one]), level)),
+      act: (typed) => visit.change('schemas/level', { ...typed, subject: name }, `Set the compatibility level of ${name} to ${typed.level}`),
+    });
   return {
     title: name,
     every: 30_000,
@@ -154,7 +163,7 @@ export const subject = (visit) => {
           'div.tools',
           earlier && pick('earlier', earlier.version, numbers),
           versions.length > 1 && [h('span', 'and'), pick('later', later.version, numbers)],
-          h('label.inline', 'Compatibility level: ', select('level', LEVELS.map((one) => [one, one]), level, { 'aria-label': 'Compatibility level', on: { change: (event) => visit.change('schemas/level', { subject: name, level: event.target.value }, `Set the compatibility level of ${name} to ${event.target.value}`).catch((error) => visit.toast(error.message)) } })),
+          button(`Compatibility: ${level ?? 'unknown'}…`, setLevel),
           copier(later.schema, 'Copy schema'),
         ),
         reasons && (reasons.length === 0 ? h('p', badge('good', 'compatible'), ' These versions are backward and forward compatible.') : h('div.finding.warning', h('h3', 'These versions are not fully compatible'), h('ul', reasons.map((reason) => h('li', reason))))),

@@ -188,25 +188,16 @@ export const topics = (visit) => {
 
 const trim = (visit, name) => {
   const gone = (rows) => counted(sum(rows, (row) => row.deleted), 'record');
-  let seen = null;
-  const preview = h('div.preview', { 'aria-live': 'polite' });
   dialog({
     heading: `Delete records from ${name}`,
-    action: 'Preview',
+    action: 'Delete records',
     danger: true,
-    fields: [field('Delete records before', input('to', { required: true, autofocus: true }), 'An age (2h, 3d), an offset, -10 to keep the last ten records of each partition, or latest to delete all.'), preview],
-    act: async ({ to: place }, form) => {
-      const given = { topic: name, to: place, limit: 1e6 };
-      if (seen === place) {
-        await visit.change('topics/trim', { ...given, execute: true }, (rows) => `Deleted ${gone(rows)}`);
-        return true;
-      }
-      const { answer, said } = await post('topics/trim', given);
-      seen = place;
-      preview.replaceChildren(h('p', `At the current offsets, ${gone(answer)} will be permanently deleted.`), ...previewWarnings(said));
-      form.querySelector('button.primary').textContent = 'Delete records';
-      return false;
+    fields: field('Delete records before', input('to', { required: true, autofocus: true }), 'An age (2h, 3d), an offset, -10 to keep the last ten records of each partition, or latest to delete all.'),
+    preview: async (typed) => {
+      const { answer, said } = await post('topics/trim', { ...typed, topic: name, limit: 1e6 });
+      return [h('p', `At the current offsets, ${gone(answer)} will be permanently deleted.`), ...previewWarnings(said)];
     },
+    act: (typed) => visit.change('topics/trim', { ...typed, topic: name, limit: 1e6, execute: true }, (rows) => `Deleted ${gone(rows)}`),
   });
 };
 

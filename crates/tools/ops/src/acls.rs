@@ -201,8 +201,13 @@ pub async fn add(
     Ok(acls)
 }
 
-/// Deletes the ACLs that `request` selects, whichever client host they apply to, and returns them.
-pub async fn remove(admin: &Admin, request: &AclRequest) -> Result<Vec<Acl>, Failure> {
+/// Deletes the ACLs that `request` selects, and returns them. `None` is any permission or host.
+pub async fn remove(
+    admin: &Admin,
+    request: &AclRequest,
+    permission: Option<Permission>,
+    host: Option<String>,
+) -> Result<Vec<Acl>, Failure> {
     let principal = parse_principal(&request.principal)?;
     let operations = request.operations.iter().map(|text| parse_operation(text).map(Some));
     let mut operations = operations.collect::<Result<Vec<_>, _>>()?;
@@ -216,8 +221,9 @@ pub async fn remove(admin: &Admin, request: &AclRequest) -> Result<Vec<Acl>, Fai
             pattern: PatternFilter::Is(pattern),
             name: Some(name.clone()),
             principal: Some(principal.clone()),
+            host: host.clone(),
             operation: *operation,
-            ..AclFilter::ALL
+            permission,
         }));
     }
     delete(admin, &filters).await

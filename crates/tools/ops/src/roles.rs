@@ -55,7 +55,8 @@ pub async fn revoke(
     operations: Vec<String>,
     resources: Resources,
 ) -> Result<Vec<Acl>, Failure> {
-    acls::remove(admin, &AclRequest { principal: principal_of(role)?, operations, resources }).await
+    let request = AclRequest { principal: principal_of(role)?, operations, resources };
+    acls::remove(admin, &request, None, None).await
 }
 
 /// The result of assigning an access control role to users and groups.

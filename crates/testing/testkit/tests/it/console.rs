@@ -5,6 +5,7 @@
 mod charts;
 mod fixture;
 mod flow;
+mod forms;
 mod groups;
 mod keld_and_kafka;
 mod links;
@@ -406,10 +407,10 @@ fn change_cluster(visitor: &mut Visitor, bootstrap: &str) {
     visitor.choose("Reset to", "latest");
     visitor.answer("Preview");
     visitor.see("Review the new offsets");
-    // Changing the form gives a new preview, not a concurrent modification warning.
-    visitor.act("evaluate", json!({ "script": "document.querySelector('.preview p').remove()" }));
+    // Changing the form needs a new preview.
     visitor.choose("Topic", "");
-    visitor.answer("Reset offsets");
+    visitor.act("miss", json!({ "text": "Review the new offsets" }));
+    visitor.answer("Preview");
     visitor.see("Review the new offsets");
     let lag = |bootstrap: &str| {
         let lag = keld(bootstrap, &["group", "lag", "billing/eu #1 ☃", "-o", "json"], "");
@@ -438,7 +439,9 @@ fn change_cluster(visitor: &mut Visitor, bootstrap: &str) {
     visitor.answer("Register");
     visitor.see("The schema is incompatible with an earlier version");
     visitor.answer("Cancel");
+    visitor.press("Compatibility");
     visitor.choose("Compatibility level", "NONE");
+    visitor.answer("Save");
     visitor.see("decoded-value to NONE");
     visitor.press("New version");
     visitor.fill("Schema", wrong);

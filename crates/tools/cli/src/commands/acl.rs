@@ -69,6 +69,15 @@ pub(super) enum AclVerb {
         /// Treat a trailing * as part of the name, not as a prefix.
         #[arg(long)]
         literal: bool,
+        /// Remove only ACLs that allow.
+        #[arg(long, conflicts_with = "deny")]
+        allow: bool,
+        /// Remove only ACLs that deny.
+        #[arg(long)]
+        deny: bool,
+        /// Remove only the ACLs for this host, as the list shows it.
+        #[arg(long)]
+        host: Option<String>,
         #[command(flatten)]
         connect: Connect,
         #[command(flatten)]
@@ -138,10 +147,22 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: AclVerb) -> Ou
             print_changed(terminal, shown.form(), "", &added);
             gaps.outcome()?;
         }
-        AclVerb::Remove { principal, operations, resources, literal, connect, shown } => {
+        AclVerb::Remove {
+            principal,
+            operations,
+            resources,
+            literal,
+            allow,
+            deny,
+            host,
+            connect,
+            shown,
+        } => {
+            let permission =
+                allow.then_some(Permission::Allow).or(deny.then_some(Permission::Deny));
             let resources = Resources { literal, ..Resources::from(resources) };
             let request = AclRequest { principal, operations, resources };
-            let removal = acls::remove(&connect.admin(env)?, &request).await?;
+            let removal = acls::remove(&connect.admin(env)?, &request, permission, host).await?;
             return print_removal(terminal, shown.form(), removal);
         }
     }

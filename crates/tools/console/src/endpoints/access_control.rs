@@ -26,6 +26,9 @@ const ACL_REMOVAL: &[Param] = &[
     option("transactional_id", "--transactional-id"),
     flag("cluster", "--cluster"),
     flag("literal", "--literal"),
+    flag("allow", "--allow"),
+    flag("deny", "--deny"),
+    option("host", "--host"),
 ];
 const ROLE: &[Param] = &[positional("role")];
 const MEMBERS: &[Param] = &[positional("role"), positional("members")];
@@ -83,7 +86,11 @@ async fn add(Call { admin, params }: Call, permission: Permission) -> Handled {
 async fn remove(Call { admin, params }: Call) -> Handled {
     let mut request = acl_request(&params, params.texts("operations"))?;
     request.resources.literal = params.flag("literal")?;
-    reply_removed(acls::remove(&admin, &request).await?)
+    let permission = match (params.flag("allow")?, params.flag("deny")?) {
+        (true, true) => return Err(Failure::usage("give either allow or deny")),
+        (allow, deny) => allow.then_some(Permission::Allow).or(deny.then_some(Permission::Deny)),
+    };
+    reply_removed(acls::remove(&admin, &request, permission, params.optional("host")?).await?)
 }
 
 async fn assign_role(Call { admin, params }: Call) -> Handled {

@@ -2,7 +2,7 @@
 
 use keld_ops::command_error::Failure;
 use keld_ops::embedded_schema_registry::SchemaRegistry;
-use keld_ops::subjects::{self, NewSchema};
+use keld_ops::subjects::{self, NewSchema, Reference};
 
 use crate::endpoint_definition::{
     Call, Endpoint, Handled, Param, Params, get, option, positional, post, reply, stdin,
@@ -10,7 +10,12 @@ use crate::endpoint_definition::{
 
 const SUBJECT: &[Param] = &[positional("subject")];
 const DIFF: &[Param] = &[positional("subject"), positional("from"), positional("to")];
-const SCHEMA: &[Param] = &[positional("subject"), stdin("schema"), option("format", "--format")];
+const SCHEMA: &[Param] = &[
+    positional("subject"),
+    stdin("schema"),
+    option("format", "--format"),
+    option("reference", "--reference"),
+];
 const VERSION: &[Param] = &[positional("subject"), positional("version")];
 const LEVEL: &[Param] = &[option("subject", "--subject")];
 const SET_LEVEL: &[Param] = &[positional("level"), option("subject", "--subject")];
@@ -32,11 +37,12 @@ async fn registry(call: &Call) -> Result<SchemaRegistry, Failure> {
 }
 
 fn new_schema(params: &Params) -> Result<NewSchema, Failure> {
+    let references = params.texts("reference").iter().map(|text| Reference::parse(text));
     Ok(NewSchema {
         subject: params.required("subject")?,
         text: params.optional("schema")?.unwrap_or_default(),
         format: params.required("format")?,
-        references: Vec::new(),
+        references: references.collect::<Result<_, _>>()?,
     })
 }
 

@@ -239,6 +239,9 @@ pub(super) fn manage_links(visitor: &mut Visitor, node: &TestNode) {
         visitor.act("see", json!({ "text": "0 records", "within": "dialog td" }));
         if topic == "sudden" {
             visitor.picture("failover");
+            visitor.answer(button);
+            visitor.see("Accept the loss to fail over");
+            visitor.act("check", json!({ "label": "I accept that records may be lost" }));
         }
         visitor.answer(button);
         visitor.see(&format!("The topics of west-{topic} now accept writes"));
