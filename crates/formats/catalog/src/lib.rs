@@ -12,6 +12,7 @@ mod compacted_topic_backup;
 mod cut_group_offsets;
 mod cut_units;
 mod history_choice;
+mod link_cut;
 mod metadata_snapshot;
 mod mirrored_transactions;
 mod noted_cut;
@@ -35,6 +36,7 @@ pub use commit_note::{CommitNote, OpenTransaction};
 pub use compacted_topic_backup::{Chunk, Generation, generation_for, generations, history_at};
 pub use cut_units::Limit;
 pub use history_choice::{History, current_histories};
+pub use link_cut::{CutFinder, Holdup, LinkCut, PartitionCut, SourceOffsets};
 pub use metadata_snapshot::{
     AclEntry, Configs, DeletedTopic, Metadata, Quota, Settings, Storage, TopicEntry,
 };

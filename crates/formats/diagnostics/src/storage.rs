@@ -73,6 +73,9 @@ pub struct Truncation {
     pub path: String,
     /// Whether the file has all of them.
     pub is_complete: bool,
+    /// Whether a failover or failback of a cluster link truncated them, as the user asked.
+    #[serde(default)]
+    pub is_by_link: bool,
 }
 
 /// The producer IDs that one user asked for from one host in the last hour.

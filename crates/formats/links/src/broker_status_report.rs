@@ -55,7 +55,7 @@ pub struct PartitionReport {
     pub bytes: i64,
     /// A description of the mirror partition's problem, or empty if there is none. It may say why
     /// the partition is not mirrored, why the source's end offset is not confirmed, or which
-    /// records the partition lost.
+    /// records were truncated.
     pub problem: String,
 }
 
@@ -124,17 +124,56 @@ pub struct GroupProblem {
     /// The mirror topics for which the group's committed offsets could not be synced. Empty if any
     /// mirror topic may be affected.
     pub topics: BTreeSet<String>,
+    /// Whether waiting does not help, so that the problem is reported as a [`Loss`].
+    #[serde(skip)]
+    pub is_loss: bool,
 }
 
 impl From<String> for GroupProblem {
     fn from(message: String) -> Self {
-        Self { message, topics: BTreeSet::new() }
+        Self { message, topics: BTreeSet::new(), is_loss: false }
     }
 }
 
 impl fmt::Display for GroupProblem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.message)
+    }
+}
+
+/// Records or group offsets that this cluster lacks, or may lack, and that the link will not bring.
+/// `keld link promote` fails unless the user accepts it.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub struct Loss {
+    /// The affected topics. Empty if any mirror may be affected.
+    pub topics: BTreeSet<String>,
+    /// A message for the operator, with the cause and any way to avoid the loss.
+    pub message: String,
+}
+
+impl Loss {
+    /// Whether the loss affects a topic for which `is_selected` holds.
+    pub fn affects(&self, is_selected: impl Fn(&str) -> bool) -> bool {
+        self.topics.is_empty() || self.topics.iter().any(|topic| is_selected(topic))
+    }
+}
+
+/// The cut of a link with `pipes=true`: the moment of its source at which a failover continues.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct CutStatus {
+    /// How long ago that moment was. `None` if there is no cut.
+    pub age: Option<Duration>,
+    /// Why there is no newer cut. May be empty.
+    pub problem: String,
+}
+
+impl fmt::Display for CutStatus {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.age {
+            Some(age) => write!(f, "{:.1} s old", age.as_secs_f64())?,
+            None => f.write_str("none")?,
+        }
+        if self.problem.is_empty() { Ok(()) } else { write!(f, ", because {}", self.problem) }
     }
 }
 
@@ -156,6 +195,8 @@ pub enum Report {
         /// The reason why the cluster link does not work. May be empty.
         problem: String,
     },
+    /// The link's cut. Only the broker that manages the link's topics reports it.
+    Cut(CutStatus),
     /// One of the cluster link's mirror topics, according to the reporting broker's metadata.
     Mirror {
         /// The name of the mirror topic.
@@ -177,6 +218,8 @@ pub enum Report {
         /// The reason why the group's offsets are not synced from the source cluster.
         problem: GroupProblem,
     },
+    /// A loss that blocks a promotion.
+    Loss(Loss),
     /// The state and lag of one partition that the cluster link mirrors.
     Partition(PartitionReport),
     /// A former mirror topic that became writable, by promotion or failover, while the reporting

@@ -10,6 +10,7 @@ mod leader_confirmation;
 mod log_checksums;
 mod mirror_lag;
 mod mirror_leader_epochs;
+mod mirror_losses;
 mod mirror_names;
 mod mirror_options;
 mod name_filter;
@@ -21,7 +22,7 @@ mod topic_lineage;
 mod topic_sync_plan;
 
 pub use broker_status_report::{
-    GroupProblem, LinkState, PartitionReport, ProblemKind, Report, TopicProblem,
+    CutStatus, GroupProblem, LinkState, Loss, PartitionReport, ProblemKind, Report, TopicProblem,
 };
 pub use failback_check::History;
 pub use leader_confirmation::{
@@ -30,10 +31,13 @@ pub use leader_confirmation::{
 pub use log_checksums::{Digest, DigestedBatch, RangeChecksum};
 pub use mirror_lag::{Confirmation, Progress};
 pub use mirror_leader_epochs::{
-    EPOCHS_PER_CLUSTER, RENAME_EPOCH_STEP, epoch_above, has_epochs_of_mirrors, own_epochs,
+    EPOCHS_PER_CLUSTER, RENAME_EPOCH_STEP, epoch_above, has_epochs_of_mirrors, is_own_epoch,
+    own_epochs,
 };
+pub use mirror_losses::{MIRROR_LOSSES, MirrorLoss};
 pub use mirror_names::{
-    LINK_CLIENT_PREFIX, MIRRORED_PIPE_POSITIONS, MIRRORED_PIPES, pipe_mirror_name, source_name,
+    LINK_CLIENT_PREFIX, LINK_CUT_TOPIC, MIRRORED_PIPE_POSITIONS, MIRRORED_PIPES, pipe_mirror_name,
+    source_name,
 };
 pub use mirror_options::{
     AUDIT_TOPIC, MIRROR_EPOCH, MIRROR_LINK, MIRROR_OPTIONS, MIRROR_SOURCE_ID, MirrorOptions,

@@ -48,6 +48,11 @@ pub fn own_epochs(leader: LeaderEpoch, cluster: &str) -> Option<LeaderEpoch> {
     (has_epochs_of_mirrors(leader) && least <= leader).then_some(least)
 }
 
+/// Whether a batch of `epoch` was written in the cluster with ID `cluster`, after a failover.
+pub fn is_own_epoch(epoch: LeaderEpoch, cluster: &str) -> bool {
+    own_epochs(epoch, cluster).is_some_and(|least| epoch.get() - least.get() < THOUSAND)
+}
+
 /// Returns the start of the range of leader epochs that the cluster with ID `cluster` uses for its
 /// mirror topics, relative to a multiple of one million. Each cluster uses a range of a thousand
 /// epochs, chosen by a hash of its ID, so that two mirrors of one source are unlikely to use the

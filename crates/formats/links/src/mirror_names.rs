@@ -12,6 +12,9 @@ pub const MIRRORED_PIPES: &str = "__keld_mirrored_pipes";
 /// The mirror of the positions of the source's pipes.
 pub const MIRRORED_PIPE_POSITIONS: &str = "__keld_mirrored_pipe_positions";
 
+/// The topic with the cut of the link that has `pipes=true`.
+pub const LINK_CUT_TOPIC: &str = "__keld_link_cut";
+
 /// The internal topics that a link with `pipes=true` mirrors, each with the name of its mirror.
 const PIPE_TOPICS: [(&str, &str); 2] =
     [(PIPES_TOPIC, MIRRORED_PIPES), (PIPE_POSITIONS_TOPIC, MIRRORED_PIPE_POSITIONS)];

@@ -4,6 +4,7 @@
 //! no mirror has none of them.
 
 use crate::mirror_leader_epochs::MIRROR_EPOCH_MAX;
+use crate::mirror_losses::MIRROR_LOSSES;
 use crate::remote_segment_origins::{Origins, REMOTE_ORIGIN, RESTORE_LINK, is_origin_option};
 use keld_types::{LeaderEpoch, TopicId, TopicName, Uuid};
 use std::collections::BTreeMap;
@@ -62,7 +63,8 @@ fn mark<'a>(options: &'a BTreeMap<String, String>, name: &str) -> Option<&'a str
 pub fn sets_mark(option: &str, value: &str) -> bool {
     let value = value.trim();
     let is_default = value.is_empty() || (option == MIRROR_EPOCH && value == "0");
-    (MIRROR_OPTIONS.contains(&option) || is_origin_option(option)) && !is_default
+    let is_mark = MIRROR_OPTIONS.contains(&option) || option == MIRROR_LOSSES;
+    (is_mark || is_origin_option(option)) && !is_default
 }
 
 /// Validates the changed `keld.mirror.*` options and `keld.remote.origin` of `topic`. `before` and
@@ -77,7 +79,7 @@ pub fn validate_marks(
 ) -> Result<(), String> {
     let is_name_character = |it: char| it.is_ascii_alphanumeric() || it == '-' || it == '_';
     let is_epoch = |epoch: i32| (0..=MIRROR_EPOCH_MAX).contains(&epoch);
-    for option in MIRROR_OPTIONS.into_iter().chain([REMOTE_ORIGIN]) {
+    for option in MIRROR_OPTIONS.into_iter().chain([MIRROR_LOSSES, REMOTE_ORIGIN]) {
         let changed = mark(after, option).filter(|value| Some(*value) != mark(before, option));
         let Some(value) = changed else { continue };
         let reason = match option {

@@ -7,8 +7,10 @@
 //!    transaction.
 //! 2. Topics, their settings and group offsets were synced after that, without a problem.
 //! 3. The source confirmed every end offset again after that.
+//!
+//! [`Promotion::losses`] then lists what waiting cannot bring. The user must accept those.
 
-use crate::broker_status_report::{GroupProblem, LinkState, PartitionReport};
+use crate::broker_status_report::{GroupProblem, LinkState, Loss, PartitionReport};
 use crate::status::LinkStatus;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -170,6 +172,11 @@ impl Promotion {
         self.record_blockers(status).into_iter().chain(self.group_blockers(status)).collect()
     }
 
+    /// Returns the losses that the promotion would make permanent.
+    pub fn losses<'a>(&self, status: &'a LinkStatus) -> Vec<&'a Loss> {
+        status.losses.iter().filter(|loss| loss.affects(|topic| self.covers(topic))).collect()
+    }
+
     /// Returns the reasons why the mirror topics may lack records of the source cluster.
     fn record_blockers(&self, status: &LinkStatus) -> Vec<Blocker> {
         let mut blockers = Vec::new();
@@ -279,7 +286,7 @@ mod tests {
         assert!(after_a_while(&[], open).contains("began at offset 3 is still open"));
         let group = |topics: &[&str]| {
             let topics = topics.iter().map(|topic| (*topic).to_owned()).collect();
-            let problem = GroupProblem { message: "behind".to_owned(), topics };
+            let problem = GroupProblem { topics, .."behind".to_owned().into() };
             healthy(5, vec![Report::Group { name: "billing".to_owned(), problem }])
         };
         assert_eq!(after_a_while(&["orders"], group(&[])), "group billing: behind");

@@ -4,10 +4,10 @@
 //! and so has every total that includes it.
 
 use crate::broker_status_report::{
-    GroupProblem, LinkState, PartitionReport, Report, TopicProblem, printable,
+    CutStatus, GroupProblem, LinkState, Loss, PartitionReport, Report, TopicProblem, printable,
 };
 use keld_types::{BrokerId, InjectedBug};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
@@ -101,11 +101,15 @@ pub struct LinkStatus {
     /// The source topics that the cluster link does not mirror, or mirrors only in part, with the
     /// reason.
     pub topic_problems: BTreeMap<String, TopicProblem>,
+    /// The losses of the mirrors, of their groups, and of former mirrors.
+    pub losses: BTreeSet<Loss>,
     /// Every partition of every mirror, by topic and index.
     pub mirrors: BTreeMap<String, BTreeMap<i32, PartitionReport>>,
     /// The former mirror topics that have become writable by a promotion or failover, with the
     /// timing of each.
     pub failovers: BTreeMap<String, FailoverTimes>,
+    /// The cut, if the link has `pipes=true` and the broker that finds it has responded.
+    pub cut: Option<CutStatus>,
 }
 
 impl LinkStatus {
@@ -125,8 +129,10 @@ impl LinkStatus {
             group_problems: BTreeMap::new(),
             topics_age: None,
             topic_problems: BTreeMap::new(),
+            losses: BTreeSet::new(),
             mirrors: BTreeMap::new(),
             failovers: BTreeMap::new(),
+            cut: None,
         };
         let mut is_reported = false;
         for (broker, report) in reports {
@@ -177,6 +183,9 @@ impl LinkStatus {
                 self.groups_age = self.groups_age.zip(groups_age).map(|(all, own)| all.max(own));
                 self.topics_age = self.topics_age.into_iter().chain(topics_age).min();
             }
+            Report::Cut(cut) => {
+                self.cut = Some(CutStatus { problem: printable(&cut.problem), ..cut })
+            }
             Report::Mirror { topic, partitions } => {
                 let count = partition_counts.entry(topic).or_default();
                 *count = partitions.max(*count);
@@ -188,6 +197,9 @@ impl LinkStatus {
             Report::Group { name, problem } => {
                 let message = printable(&problem.message);
                 self.group_problems.insert(printable(&name), GroupProblem { message, ..problem });
+            }
+            Report::Loss(loss) => {
+                self.losses.insert(Loss { message: printable(&loss.message), ..loss });
             }
             Report::Partition(new) => {
                 let new = PartitionReport { problem: printable(&new.problem), ..new };
@@ -214,6 +226,12 @@ impl LinkStatus {
     /// `topic` is not a mirror.
     pub fn topic_lag(&self, topic: &str) -> Lag {
         self.mirrors.get(topic).map_or(Lag::UNKNOWN, |partitions| Lag::of(partitions.values()))
+    }
+
+    /// The losses that affect a present mirror. Those of former mirrors matter only to a promotion.
+    pub fn mirror_losses(&self) -> impl Iterator<Item = &Loss> {
+        let losses = self.losses.iter().filter(|_| !self.mirrors.is_empty());
+        losses.filter(|loss| loss.affects(|topic| self.mirrors.contains_key(topic)))
     }
 
     /// The source topics that the link selects but has no mirror of, with the reason.

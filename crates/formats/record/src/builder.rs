@@ -98,6 +98,13 @@ impl BatchBuilder {
         }
     }
 
+    /// Allocates the space for a batch of `bytes` at once, so that appending copies no earlier record.
+    #[must_use]
+    pub fn capacity(mut self, bytes: usize) -> Self {
+        self.buffer.reserve(bytes.saturating_sub(self.buffer.len()));
+        self
+    }
+
     /// Sets the base offset. Call it before appending records.
     #[must_use]
     pub fn base_offset(mut self, base_offset: Offset) -> Self {

@@ -68,6 +68,8 @@ pub enum InjectedBug {
     /// Injected bug: a cluster link overwrites the offsets of a group that has committed on the
     /// mirror topic.
     LinkOverwritesOffsets,
+    /// Injected bug: a link's cut begins at a mark although it drops a transaction before that.
+    CutIgnoresEarlierMarks,
     /// Injected bug: a segment's upload is recorded as finished although the object store has not
     /// confirmed all of its objects.
     FinishedBeforeStored,

@@ -37,13 +37,13 @@ pub(crate) fn wait_for<T: PartialEq + std::fmt::Debug>(wanted: &T, look: impl Fn
 }
 
 /// Returns the committed offset of `group` on the topic `orders`.
-fn offset(dev: &Dev, group: &str) -> Option<i64> {
+pub(crate) fn offset(dev: &Dev, group: &str) -> Option<i64> {
     let output = keld(&["group", "lag", group, "-o", "json", "-b", &dev.address]);
     let rows: serde_json::Value = serde_json::from_slice(&output.stdout).ok()?;
     rows[0]["committed"].as_i64().or(rows[0]["offset"].as_i64())
 }
 
-fn set_offset(dev: &Dev, group: &str, offset: i64) {
+pub(crate) fn set_offset(dev: &Dev, group: &str, offset: i64) {
     run(dev, &format!("group reset {group} orders --to {offset} --execute"));
 }
 

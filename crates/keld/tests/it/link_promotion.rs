@@ -11,18 +11,18 @@ use crate::{Dev, KELD, keld, text};
 
 /// Runs the `keld` command `line`, which must fail, and returns its standard error.
 #[track_caller]
-fn refused(dev: &Dev, line: &str) -> String {
+pub(crate) fn refused(dev: &Dev, line: &str) -> String {
     let words: Vec<&str> = line.split(' ').chain(["-b", &dev.address]).collect();
     let output = keld(&words);
     assert!(!output.status.success(), "{line}\n{}", text(&output.stdout));
     text(&output.stderr)
 }
 
-fn link_json(dev: &Dev, words: &str) -> Value {
+pub(crate) fn link_json(dev: &Dev, words: &str) -> Value {
     serde_json::from_str(&run(dev, &format!("link {words} -o json"))).expect("JSON")
 }
 
-fn values(dev: &Dev, topic: &str) -> Vec<i64> {
+pub(crate) fn values(dev: &Dev, topic: &str) -> Vec<i64> {
     let output = keld(&["consume", topic, "-o", "beginning", "-e", "-b", &dev.address]);
     let mut values: Vec<i64> = text(&output.stdout).lines().flat_map(str::parse).collect();
     values.sort_unstable();
@@ -31,7 +31,7 @@ fn values(dev: &Dev, topic: &str) -> Vec<i64> {
 
 /// Starts a source broker with the records 0 to 99 in `orders`, and a second broker that has
 /// mirrored them through the cluster link `west`.
-fn mirrored(dir: &std::path::Path, source_options: &[&str]) -> (Dev, Dev) {
+pub(crate) fn mirrored(dir: &std::path::Path, source_options: &[&str]) -> (Dev, Dev) {
     let source = Dev::start_with(&dir.join("source"), source_options);
     run(&source, "topic create orders -p 1");
     produce(&source, "orders", 0..100);
@@ -118,6 +118,12 @@ fn promote_waits_for_an_open_transaction_instead_of_aborting_it() {
     wait_for(&101, || crate::record_search::ok(&mirror, uncommitted, "").lines().count());
     let waited = refused(&mirror, "link promote west --timeout 1");
     assert!(waited.contains("the transaction that began at offset 100 is still open"), "{waited}");
+    let warnings =
+        text(&keld(&["link", "failover", "west", "--dry-run", "-b", &mirror.address]).stderr);
+    assert!(
+        warnings.contains("orders-0: the transactions that are open from offset 100"),
+        "{warnings}"
+    );
 
     drop(input);
     assert!(producer.wait().expect("its end").success());

@@ -15,6 +15,7 @@ mod fixture;
 mod guides;
 mod input_validation;
 mod interrupted_commands;
+mod link_losses;
 mod link_offset_sync;
 mod link_promotion;
 mod log_events;

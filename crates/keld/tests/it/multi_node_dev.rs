@@ -8,8 +8,8 @@ use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 
 use crate::{KELD, keld, text};
 
-/// Maximum number of polls before a wait fails: about a minute.
-const LOOKS_MAX: usize = 1_000;
+/// The most lines that are read from a script.
+const LINES_MAX: usize = 1_000;
 
 struct Node {
     address: String,
@@ -85,15 +85,11 @@ impl Nodes {
 
     /// Repeats the command until its result satisfies `is_wanted`.
     fn until(&self, line: &str, is_wanted: impl Fn(bool, &str) -> bool) -> String {
-        let mut last = String::new();
-        for _ in 0..LOOKS_MAX {
+        keld_testkit::eventually(line, || {
             let output = self.run(line);
-            last = text(&output.stdout);
-            if is_wanted(output.status.success(), &last) {
-                return last;
-            }
-        }
-        panic!("{line} did not come to what was wanted; at last:\n{last}");
+            let last = text(&output.stdout);
+            if is_wanted(output.status.success(), &last) { Ok(last) } else { Err(last) }
+        })
     }
 
     fn produce(&self, topic: &str, records: usize) {
@@ -145,7 +141,7 @@ fn replicas_are_the_same(nodes: &Nodes, topic: &str) {
         .spawn()
         .expect("the script starts");
     let lines = BufReader::new(child.stdout.take().expect("its output")).lines();
-    let mut lines = lines.map_while(Result::ok).take(LOOKS_MAX);
+    let mut lines = lines.map_while(Result::ok).take(LINES_MAX);
     let first = lines.next().expect("a line");
     assert!(first.ends_with(": verification process is started"), "{first}");
     let is_over = |line: &String| {

@@ -27,7 +27,7 @@ mod tiering;
 #[cfg(test)]
 mod tests;
 
-pub use common::node_context::BalancerHandle;
+pub use common::node_context::{BalancerHandle, PipeWorkerHandle};
 pub use common::pipe_guard::PipeGuard;
 pub use common::retention_holds::ReaderSource;
 pub use controller_client::{AUDIT_REPLICAS, AUDIT_TOPIC};

@@ -8,18 +8,27 @@
 mod acls;
 mod broker_handles;
 mod confirm_end_offsets;
+mod cut_failover;
+mod cut_holds;
+mod cut_search;
 mod divergence_check;
 mod fetcher;
+mod former_mirrors;
 mod link;
 mod local_replica_reads;
 mod log_checksums;
 mod main_task;
+mod mirror_ends;
 mod mirror_topic_configs;
 mod offset_sync;
 mod partition_fetch_state;
+mod recorded_losses;
+mod saved_records;
 mod source_cluster_requests;
 mod source_defaults;
+mod source_reports;
 mod status_report;
+mod stored_cut;
 mod topic_sync;
 
 pub(crate) use mirror_topic_configs::copied_retention;
@@ -30,17 +39,18 @@ use crate::common::node_context::NodeContext;
 use crate::controller_client::{ControllerClient, OFFSETS_TOPIC, TopicCreator};
 use crate::coordinators::coordinator_runtime::Groups;
 use crate::coordinators::share_state::Persister;
-use crate::coordinators::transactions::abort_orphans;
+use crate::coordinators::transactions::{Transactions, abort_orphans};
 use crate::data_plane::replicas::partitions::PartitionTable;
 use crate::tiering::reader::RemoteReader;
 use broker_handles::Shared;
+use keld_catalog::{CommitsReport, SourceOffsets};
 use keld_config::{LinkConfig, links_of};
 use keld_env::Monotonic;
 use keld_links::{
     Digest, History, MIRROR_LINK, MirrorOptions, Report, has_epochs_of_mirrors, own_epochs,
 };
 use keld_metadata::{ClusterImage, ConfigResource, LoadedDelta};
-use keld_node_requests::DigestLog;
+use keld_node_requests::{AppliedCut, ApplyCut, DigestLog, ReadSourceCommits};
 use keld_types::{ConfigResourceType, PartitionIndex, TopicName};
 use link::Link;
 use parking_lot::{Mutex, MutexGuard};
@@ -77,7 +87,7 @@ impl Links {
         node_context: &Arc<NodeContext>,
         partitions: Arc<PartitionTable>,
         controller: Arc<ControllerClient>,
-        groups: Arc<Groups>,
+        (groups, transactions): (Arc<Groups>, Arc<Transactions>),
         share_states: Arc<Persister>,
         (topics, remote): (Arc<TopicCreator>, Option<Arc<RemoteReader>>),
     ) -> Self {
@@ -88,6 +98,7 @@ impl Links {
             partitions,
             controller,
             groups,
+            transactions,
             share_states,
             topics,
             brokers,
@@ -125,6 +136,7 @@ impl Links {
             match (link(before), link(after)) {
                 (Some(link), None) => {
                     self.note_failover(&mut state, link, &name);
+                    cut_holds::hold_topic(&self.shared, &name, None);
                     own.insert(name);
                 }
                 (_, Some(link)) => {
@@ -237,6 +249,25 @@ impl Links {
     ) -> BTreeMap<i32, History> {
         let Some(link) = self.state().links.get(link).cloned() else { return BTreeMap::new() };
         divergence_check::of_topic(&self.shared, &link, topic).await
+    }
+
+    /// This broker's offsets, for another cluster's link.
+    pub(crate) fn source_offsets(&self) -> SourceOffsets {
+        source_reports::offsets(&self.shared)
+    }
+
+    /// This broker's commits, for another cluster's link.
+    pub(crate) async fn source_commits(
+        &self,
+        request: &ReadSourceCommits,
+    ) -> (CommitsReport, usize, usize) {
+        source_reports::commits(&self.shared, request).await
+    }
+
+    pub(crate) async fn apply_cut(&self, request: &ApplyCut) -> Result<Option<AppliedCut>, String> {
+        let link = self.state().links.get(&request.link).cloned();
+        let link = link.ok_or("it does not know the link")?;
+        Box::pin(cut_failover::apply(&self.shared, &link, request.step)).await
     }
 
     /// The checksums of a local replica. `None` if this broker has none.

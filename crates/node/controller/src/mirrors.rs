@@ -8,8 +8,8 @@
 use crate::api_error::ApiError;
 use crate::command::Decision;
 use keld_links::{
-    MIRROR_EPOCH, MIRROR_LINK, MIRROR_SOURCE_ID, MirrorOptions, has_epochs_of_mirrors,
-    is_link_option, sets_mark,
+    MIRROR_EPOCH, MIRROR_LINK, MIRROR_LOSSES, MIRROR_SOURCE_ID, MirrorOptions,
+    has_epochs_of_mirrors, is_link_option, sets_mark,
 };
 use keld_metadata::{
     ClusterImage, ConfigMap, ConfigResource, MetadataRecord, PartitionRegistration, TopicImage,
@@ -77,7 +77,7 @@ pub(crate) fn mirror_records(
 
 /// Builds the metadata records that finish turning a mirror topic into an ordinary one. `unlink` is
 /// the record that removes the topic's `keld.mirror.link` config. The new records delete its other
-/// mirror configs, the source topic ID and the epoch.
+/// mirror configs.
 fn remove_other_marks(image: &ClusterImage, unlink: &ConfigRecord) -> Vec<VersionedRecord> {
     let stored = image.config(&ConfigResource::topic(&*unlink.resource_name));
     let is_stored = |name: &&str| stored.is_some_and(|stored| stored.contains_key(*name));
@@ -85,7 +85,11 @@ fn remove_other_marks(image: &ClusterImage, unlink: &ConfigRecord) -> Vec<Versio
         let record = ConfigRecord { name: name.into(), value: None, ..unlink.clone() };
         MetadataRecord::from(record).at(0)
     };
-    [MIRROR_SOURCE_ID, MIRROR_EPOCH].into_iter().filter(is_stored).map(remove).collect()
+    [MIRROR_SOURCE_ID, MIRROR_EPOCH, MIRROR_LOSSES]
+        .into_iter()
+        .filter(is_stored)
+        .map(remove)
+        .collect()
 }
 
 /// Replaces `decision` with an authorization error if its metadata records change a cluster link or

@@ -6,7 +6,7 @@
 //! tag.
 
 use bytes::Bytes;
-use keld_types::LeaderEpoch;
+use keld_types::{LeaderEpoch, Offset};
 use keld_wire::TaggedFields;
 
 /// The tag number of the offset commit record's tagged field that says who committed the offset.
@@ -17,6 +17,8 @@ const ORIGIN_TAG: u32 = 10_000;
 /// time as an int64. Old clients can request such a time, but version 4 of the record has no field
 /// for it.
 const EXPIRY_TAG: u32 = 10_001;
+/// The tag number of an int64 with the last offset that the link had copied before a client's commit.
+const LAST_COPIED_TAG: u32 = 10_002;
 const COPIED: i32 = -1;
 
 /// Whether a group's offset was committed by a client or copied by a cluster link, which mirrors
@@ -29,8 +31,9 @@ pub enum OffsetOrigin {
     /// A cluster link copied the offset from the source cluster.
     Copied,
     /// A client committed the offset while the topic was a mirror of another cluster's topic. Holds
-    /// the mirror's minimum leader epoch (`keld.mirror.epoch`) at that time.
-    OnMirror(LeaderEpoch),
+    /// the mirror's minimum leader epoch (`keld.mirror.epoch`) at that time, and the last offset that
+    /// the link had copied, or −1.
+    OnMirror(LeaderEpoch, Offset),
 }
 
 /// Builds the tagged fields of an offset commit record that store who committed the offset
@@ -40,11 +43,14 @@ pub(crate) fn write(origin: OffsetOrigin, expiry: Option<i64>) -> TaggedFields {
     let number = match origin {
         OffsetOrigin::Unmarked => return fields,
         OffsetOrigin::Copied => COPIED,
-        OffsetOrigin::OnMirror(epoch) => epoch.get(),
+        OffsetOrigin::OnMirror(epoch, _) => epoch.get(),
     };
     fields.insert(ORIGIN_TAG, Bytes::copy_from_slice(&number.to_be_bytes()));
     if let Some(expiry) = expiry {
         fields.insert(EXPIRY_TAG, Bytes::copy_from_slice(&expiry.to_be_bytes()));
+    }
+    if let OffsetOrigin::OnMirror(_, copied) = origin {
+        fields.insert(LAST_COPIED_TAG, Bytes::copy_from_slice(&copied.get().to_be_bytes()));
     }
     fields
 }
@@ -55,7 +61,10 @@ pub(crate) fn read(fields: &TaggedFields) -> (OffsetOrigin, Option<i64>) {
     let origin = match array(fields, ORIGIN_TAG).map(i32::from_be_bytes) {
         None => OffsetOrigin::Unmarked,
         Some(COPIED) => OffsetOrigin::Copied,
-        Some(epoch) => OffsetOrigin::OnMirror(LeaderEpoch::new(epoch)),
+        Some(epoch) => {
+            let copied = array(fields, LAST_COPIED_TAG).map_or(-1, i64::from_be_bytes);
+            OffsetOrigin::OnMirror(LeaderEpoch::new(epoch), Offset::new(copied))
+        }
     };
     (origin, array(fields, EXPIRY_TAG).map(i64::from_be_bytes).filter(|expiry| *expiry >= 0))
 }
@@ -69,11 +78,11 @@ mod tests {
     use super::*;
     use crate::offsets::CommittedOffset;
     use crate::record::{Parsed, offset_commit, parse};
-    use keld_types::{GroupId, Offset, PartitionIndex, TopicId, TopicName};
+    use keld_types::{GroupId, PartitionIndex, TopicId, TopicName};
 
     #[test]
     fn origin_and_expiry_survive_a_replay() {
-        let on_mirror = OffsetOrigin::OnMirror(LeaderEpoch::new(1_042_000));
+        let on_mirror = OffsetOrigin::OnMirror(LeaderEpoch::new(1_042_000), Offset::new(40));
         for origin in [OffsetOrigin::Unmarked, OffsetOrigin::Copied, on_mirror] {
             for expire_timestamp_ms in [None, Some(9_000)] {
                 let written = CommittedOffset {

@@ -52,7 +52,7 @@ pub use log::{
     LeaderAppend, LocalSegment, LocalTrim, LogStartCheckpoint, MarkWriter, PartitionLog, Patch,
     PeerBatches, PreparedAppend, PrependedSegment, ReadBounds, RemoteState, ReplicaExtent,
     Retention, ScrubStep, SegmentExport, SegmentRemoval, SegmentRewrite, SegmentScrub, Shutdown,
-    Supply, Suspicion, TimestampOffset, TruncatedRecords,
+    Supply, Suspicion, TimestampOffset, TruncatedRecords, TruncationCause,
 };
 pub use meta_properties::MetaProperties;
 pub use nonblocking_read::CacheMiss;

@@ -73,7 +73,7 @@ pub use staged_marks::MarkWriter;
 pub use suspicions::Suspicion;
 pub use tiering::{LocalSegment, LocalTrim, RemoteState};
 pub use timestamps::TimestampOffset;
-pub use truncated_records::TruncatedRecords;
+pub use truncated_records::{TruncatedRecords, TruncationCause};
 pub use truncated_segments::ExpectedFiles;
 use unsynced_writes::{DirEntrySync, MetadataFiles, Unsynced};
 
@@ -190,6 +190,8 @@ pub struct PartitionLog {
     pub(crate) was_tiered: bool,
     /// See [`Self::protect_from_compaction`].
     protected_after_ms: Option<i64>,
+    /// See [`Self::limit_stable_offset`].
+    stable_max: Option<Offset>,
 }
 
 impl PartitionLog {
@@ -276,7 +278,15 @@ impl PartitionLog {
 
     /// The last stable offset (LSO): the read limit for `read_committed` consumers.
     pub fn last_stable_offset(&self) -> Offset {
-        self.first_unstable_offset().map_or(self.high_watermark, |o| o.min(self.high_watermark))
+        let stable = self
+            .first_unstable_offset()
+            .map_or(self.high_watermark, |o| o.min(self.high_watermark));
+        self.stable_max.map_or(stable, |max| stable.min(max.max(self.log_start)))
+    }
+
+    /// Keeps the last stable offset at or below `offset`, and with it compaction and uploads.
+    pub fn limit_stable_offset(&mut self, offset: Option<Offset>) {
+        self.stable_max = offset;
     }
 
     /// Total size of all segments in bytes.

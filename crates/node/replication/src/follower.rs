@@ -20,7 +20,7 @@ use crate::error::PartitionError;
 use crate::partition::{AckPolicy, Partition};
 use crate::partition_state::{CommitSlot, Role, State};
 use bytes::Bytes;
-use keld_log::{AppendError, AppendInfo, EpochEndOffset, LogError, PartitionLog};
+use keld_log::{AppendError, AppendInfo, EpochEndOffset, LogError, PartitionLog, TruncationCause};
 use keld_record::BatchHeader;
 use keld_types::{BrokerId, InjectedBug, LeaderEpoch, Offset};
 use parking_lot::MutexGuard;
@@ -315,8 +315,13 @@ impl Partition {
         is_full: bool,
     ) -> Result<Truncated, PartitionError> {
         let now_ms = self.env.clock.wall_ms();
-        let (_state, cut) =
-            self.with_detached_log(state, |log| cut_log(log, target, is_full, now_ms))?;
+        let leader_epoch = state.role.epoch();
+        let (_state, cut) = self.with_detached_log(state, |log| {
+            if !is_full {
+                keep_committed(log, target, leader_epoch, now_ms);
+            }
+            cut_log(log, target, is_full, now_ms)
+        })?;
         Ok(cut?)
     }
 
@@ -327,6 +332,25 @@ impl Partition {
     }
 }
 
+/// Copies the committed records that a follower is about to truncate at `target`. Blocks on I/O.
+fn keep_committed(log: &mut PartitionLog, target: Offset, leader_epoch: LeaderEpoch, now_ms: i64) {
+    let high_watermark = log.high_watermark();
+    if target >= high_watermark {
+        return;
+    }
+
+    // A link raises the leader epoch beyond those of the records that it may truncate.
+    let epochs = log.config().append.sequence_scope.epochs_per_cluster;
+    if log.latest_epoch().get() / epochs != leader_epoch.get() / epochs {
+        return log.keep_committed_from(target, now_ms, TruncationCause::Link);
+    }
+    tracing::error!(
+        partition = %log.partition(), %target, %high_watermark, log_end = %log.log_end_offset(),
+        "truncating committed records after an unclean leader election"
+    );
+    log.keep_committed_from(target, now_ms, TruncationCause::Election);
+}
+
 /// Truncates `log` to `target`, or restarts it there if `is_full` is set. Blocks on I/O.
 fn cut_log(
     log: &mut PartitionLog,
@@ -335,15 +359,7 @@ fn cut_log(
     now_ms: i64,
 ) -> Result<Truncated, LogError> {
     // Read the high watermark before the truncation lowers it (KAFKA-19474).
-    let high_watermark = log.high_watermark();
-    let is_below_high_watermark = !is_full && target < high_watermark;
-    if is_below_high_watermark {
-        tracing::error!(
-            partition = %log.partition(), %target, %high_watermark, log_end = %log.log_end_offset(),
-            "truncating committed records after an unclean leader election"
-        );
-        log.keep_committed_from(target, now_ms);
-    }
+    let is_below_high_watermark = !is_full && target < log.high_watermark();
     let cut = if is_full {
         log.truncate_fully_and_start_at(target, now_ms)
     } else {
@@ -485,7 +501,7 @@ impl State {
     }
 
     /// Truncates the replica's log to the offset `target`. If `is_full` is set, deletes the whole
-    /// log instead and restarts it empty at `target`.
+    /// log instead and restarts it empty at `target`. It keeps no copy of the records.
     pub(crate) fn cut(
         &mut self,
         target: Offset,

@@ -132,32 +132,36 @@ impl Partition {
             state = self.state();
         }
         // Records deleted at the source are deleted here too.
-        if let Some(log) = &mut state.log
-            && fetched.log_start > log.log_start_offset()
-        {
-            let start = fetched.log_start.min(log.high_watermark());
-            if log.increment_log_start_now(start)? {
-                state.wake_all();
-            }
-        }
+        state.trim_mirror(fetched.log_start)?;
         Ok(Some(end))
     }
 
-    /// Truncates the mirror partition's log where it diverges from the source cluster's log, as
-    /// [`truncate_diverging`](Self::truncate_diverging) does for a follower. Returns `None` if the
-    /// partition's fetch position has changed since the fetch was sent. Blocks the thread.
-    pub fn truncate_mirror(
+    /// Returns the offset from which the mirror's log diverges from the source's, as
+    /// [`truncate_diverging`](Self::truncate_diverging) finds it for a follower. Returns `None` if the
+    /// partition's position has changed since `asked`.
+    pub fn mirror_diverges_at(
         &self,
         asked: &MirrorPosition,
         diverging: EpochEndOffset,
+    ) -> Result<Option<Offset>, PartitionError> {
+        let state = self.state();
+        if state.mirror_position() != Some(*asked) {
+            return Ok(None);
+        }
+        state.diverges_at(asked.last_fetched_epoch, diverging)
+    }
+
+    /// Truncates the mirror at `target`. The caller saves the records first. Returns `None` if the
+    /// partition's position has changed since `asked`. Blocks the thread.
+    pub fn truncate_mirror(
+        &self,
+        asked: &MirrorPosition,
+        target: Offset,
     ) -> Result<Option<Truncated>, PartitionError> {
         let state = self.state();
         if state.mirror_position() != Some(*asked) {
             return Ok(None);
         }
-        let Some(target) = state.diverges_at(asked.last_fetched_epoch, diverging)? else {
-            return Ok(None);
-        };
         self.truncate_as_leader(state, target, false)
     }
 
@@ -174,6 +178,31 @@ impl Partition {
             return Ok(None);
         }
         self.truncate_as_leader(state, source_start, true)
+    }
+
+    /// Keeps this replica's last stable offset at or below `stable` while it is a mirror, and lets a
+    /// leader delete the records below `start`.
+    pub fn hold_mirror(&self, stable: Option<Offset>, start: Offset) -> Result<(), PartitionError> {
+        let mut state = self.state();
+        let stable = stable.filter(|_| state.settings.mirror.is_some());
+        if let Some(log) = &mut state.log {
+            let before = log.last_stable_offset();
+            log.limit_stable_offset(stable);
+            if before != log.last_stable_offset() {
+                state.wake_all();
+            }
+        }
+        if state.mirror_position().is_some() { state.trim_mirror(start) } else { Ok(()) }
+    }
+
+    /// Whether this node leads the partition, and the logs of all in-sync replicas end at `end`.
+    pub fn all_replicas_end_at(&self, end: Offset) -> bool {
+        let mut state = self.state();
+        let Ok((log, leadership)) = state.leader(None) else { return false };
+        let is_committed = log.log_end_offset() == end && log.high_watermark() == end;
+        let isr = leadership.isr.clone();
+        let mut followers = isr.iter().filter_map(|id| state.followers.get(*id));
+        is_committed && followers.all(|follower| follower.log_end == end)
     }
 
     fn truncate_as_leader(
@@ -303,6 +332,17 @@ impl State {
             last_fetched_epoch: (last != LeaderEpoch::NONE).then_some(last),
             log_start: log.log_start_offset(),
         })
+    }
+
+    /// Deletes the committed records below `start`.
+    fn trim_mirror(&mut self, start: Offset) -> Result<(), PartitionError> {
+        if let Some(log) = &mut self.log
+            && start > log.log_start_offset()
+            && log.increment_log_start_now(start.min(log.high_watermark()))?
+        {
+            self.wake_all();
+        }
+        Ok(())
     }
 
     /// Returns the current leader epoch and its start offset, if no batch in the log has that epoch

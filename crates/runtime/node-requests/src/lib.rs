@@ -3,7 +3,7 @@
 //!
 //! Requests and responses are sent as JSON, so renaming a request or a field changes the protocol.
 
-use keld_catalog::{CatalogQuery, CatalogResponse};
+use keld_catalog::{CatalogQuery, CatalogResponse, CommitsReport, JournalPosition, SourceOffsets};
 use keld_diagnostics::{
     BilledTraffic, DeletedTopics, ErasureQuery, ErasureStatus, LagReport, MetricSeries, Profile,
     ReplicationStatus, SlowRequest, StorageStatus, StorageTask, Subject, TaskProgress,
@@ -14,7 +14,7 @@ use keld_security::certificate_expiry::StoreEntry;
 use keld_wire::NodeCall;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// The options that the active controller applies from its own file. None of them is secret.
@@ -75,6 +75,35 @@ pub struct DeadLetterStamp {
     /// Grows with each stamp of the writer's process.
     pub number: u64,
 }
+
+/// A step of a failover at the cut, for [`ApplyCut`]. Each step can be repeated.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum CutStep {
+    /// Changes nothing, and reports what `Truncate` would drop.
+    Preview,
+    /// Makes the cut final, which ends the link's fetching, and truncates the mirrors there.
+    Truncate,
+    /// Gives the groups their offsets at the cut. All mirrors must have been truncated.
+    MoveGroups,
+}
+
+/// One broker's response to [`ApplyCut`].
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct AppliedCut {
+    /// The age of the cut.
+    pub age: Duration,
+    /// The partitions that the step concerns, such as `orders-0`, without those that this broker leads
+    /// and has finished.
+    pub unfinished: BTreeSet<String>,
+    /// The number of offsets that this request has dropped, by topic.
+    pub dropped: BTreeMap<String, i64>,
+    /// The reasons why the result is not the source's state at the cut.
+    pub defects: Vec<String>,
+}
+
+/// The response to [`DrillPipes`], or the reason why the broker cannot read the pipes.
+pub type DrilledPipes = Result<BTreeMap<String, Option<String>>, String>;
 
 /// The response to [`CheckOwner`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -207,6 +236,35 @@ node_requests! {
         /// The topic in this cluster.
         topic: String,
     } -> BTreeMap<i32, History>;
+
+    /// Asks a link's source broker for its offsets, as the first step of a mark
+    /// (`docs/design/failover.md`).
+    ReadSourceOffsets {} -> SourceOffsets;
+
+    /// Asks it for its commits, as the second step. The response also has the partition counts of
+    /// `__consumer_offsets` and `__transaction_state`.
+    ReadSourceCommits {
+        /// Names the link and its cluster.
+        reader: String,
+        /// The position up to which that reader has the commits.
+        after: Option<JournalPosition>,
+    } -> (CommitsReport, usize, usize);
+
+    /// Asks the broker for its part of a failover at a link's cut. The response is `None` if there
+    /// is no cut, or the reason why the broker should be asked again.
+    ApplyCut {
+        /// The link name.
+        link: String,
+        /// The step.
+        step: CutStep,
+    } -> Result<Option<AppliedCut>, String>;
+
+    /// Has the broker try the mirrored pipes that it would run after a failover. The response has
+    /// each one's name, with the reason why it would not start.
+    DrillPipes {
+        /// The ID of the link's source cluster.
+        source: String,
+    } -> DrilledPipes;
 
     /// Asks for the checksums of the broker's replica. The response is `None` if it has none.
     DigestLog {

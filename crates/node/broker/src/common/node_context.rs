@@ -59,6 +59,8 @@ pub(crate) struct NodeContext {
     pub(crate) unreachable_brokers: ArcSwap<Vec<BrokerId>>,
     /// The object topics whose local leaders have yet to read their rounds, for the heartbeats.
     pub(crate) recovering_object_topics: parking_lot::Mutex<BTreeSet<keld_types::TopicId>>,
+    /// Set if pipes run alongside the node.
+    pub(crate) pipe_worker: std::sync::OnceLock<Box<dyn PipeWorkerHandle>>,
     /// Set if a partition balancer runs alongside the node.
     pub(crate) balancer: std::sync::OnceLock<Box<dyn BalancerHandle>>,
     /// The size of the system's memory, once it has been read. `None` if it is unknown.
@@ -91,6 +93,12 @@ pub(crate) struct NodeContext {
 pub trait BalancerHandle: std::fmt::Debug + Send + Sync {
     /// The response to a `DescribeBalancer` request. It must not block.
     fn status_json(&self, is_watched: bool) -> Option<Box<serde_json::value::RawValue>>;
+}
+
+/// The worker that runs pipes alongside a node. It is a service too.
+pub trait PipeWorkerHandle: std::fmt::Debug + Send + Sync {
+    /// The response to a `DrillPipes` request.
+    fn drill(&self, source: String) -> keld_env::BoxFuture<keld_node_requests::DrilledPipes>;
 }
 
 /// The broker's knowledge of the segments in the object store.
@@ -364,6 +372,7 @@ impl NodeContextWriter {
             recovering_object_topics: parking_lot::Mutex::default(),
             dead_letter_fences: super::dead_letter_fences::DeadLetterFences::default(),
             remote_segments: std::sync::OnceLock::new(),
+            pipe_worker: std::sync::OnceLock::new(),
             balancer: std::sync::OnceLock::new(),
             unreachable_brokers: ArcSwap::default(),
             memory_bytes: std::sync::OnceLock::new(),

@@ -4,11 +4,12 @@
 //! producers ([`TransactionalProducer`]) with their coordinators for the partitions led here. [`Markers`] writes
 //! commit and abort markers to local and remote partitions.
 
-mod commit_journal;
+pub(crate) mod commit_journal;
 mod commit_notes;
 mod completion;
 mod coordinator;
 mod inherited_commits;
+pub(crate) mod mark_reports;
 mod marker_channel;
 mod marker_order;
 mod marker_report;

@@ -7,13 +7,14 @@
 //! The order of the steps keeps a failure from granting more than the source does: new denials,
 //! new grants, removal of old grants, and removal of old denials only if all else succeeded.
 
+mod open_denials;
 mod plan;
 mod resource_listing;
 mod resource_name_sets;
 
 use super::broker_handles::Shared;
 use super::link::Link;
-use super::source_cluster_requests::Source;
+use keld_client::{ClientError, ClusterMetadata};
 use keld_config::{CARRIED_ACLS, is_carried_acls, link_option, links_of};
 use keld_controller::{Command, Reply};
 use keld_metadata::{ClusterImage, ConfigResource};
@@ -24,7 +25,7 @@ use keld_wire::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
 use keld_wire::messages::{CreateAclsRequest, DeleteAclsRequest, IncrementalAlterConfigsRequest};
-use plan::{Inputs, Plan};
+use plan::{Inputs, Inventory, Plan};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The maximum ACL fingerprints stored in one config value of a cluster link. Each takes 13 bytes,
@@ -36,18 +37,76 @@ const ACLS_PER_REQUEST: usize = 500;
 /// The DELETE operation of IncrementalAlterConfigs.
 const DELETE: i8 = 1;
 
+/// Makes sure that the new mirrors `names` are closed to the principals that the source denies.
+/// Returns those that must not be created yet, each with the reason.
+pub(super) async fn protect(
+    shared: &Shared,
+    link: &Link,
+    metadata: &ClusterMetadata,
+    names: BTreeSet<String>,
+) -> BTreeMap<String, String> {
+    let config = shared.node_context.config();
+    // Without an authorizer, no ACL could protect a mirror.
+    let Some(authorization) = config.authorization.as_ref().filter(|_| !names.is_empty()) else {
+        return BTreeMap::new();
+    };
+    let withhold_all = |reason: String| {
+        let message = format!("cannot check or copy the source's deny ACLs: {reason}");
+        names.iter().map(|name| (name.clone(), message.clone())).collect()
+    };
+    if !link.config.acls.is_empty() {
+        return carry(shared, link, metadata).await.map_or_else(withhold_all, |_| BTreeMap::new());
+    }
+
+    let at_source = match link.source.admin.describe_acls(&AclFilter::ALL).await {
+        Ok(acls) => acls,
+        Err(error) if error.is_retriable() => return withhold_all(error.to_string()),
+        // A link without `acls` needs no permission to read them.
+        Err(_) => return BTreeMap::new(),
+    };
+    let local = shared.node_context.image().acls.values().filter_map(Acl::from_record).collect();
+    let denials = plan::plan(&Inputs {
+        config: &link.config,
+        at_source: &at_source,
+        carried: &BTreeSet::new(),
+        local: &BTreeSet::new(),
+        inventory: &Inventory { planned: names.clone(), ..Inventory::default() },
+    });
+    let is_open_by_default = authorization.allow_everyone_if_no_acl_found;
+    let open =
+        denials.acls.iter().filter(|it| open_denials::is_open(it, &local, is_open_by_default));
+    let withheld = open.map(|denial| {
+        let message = format!(
+            "the source denies {} to read it, and this cluster would allow that; add the denial \
+             here, or set the link's `acls` option to copy it",
+            denial.principal
+        );
+        (denial.name.clone(), message)
+    });
+    withheld.collect()
+}
+
 /// Synchronizes a cluster link's ACLs with its source cluster once. An error says which ACLs are
-/// missing and why.
+/// missing and why. After the outer one, a denial of a topic may be missing.
 ///
 /// While the source cluster's ACLs cannot be read nothing changes, so clients keep their access in
 /// a disaster.
-pub(super) async fn carry(shared: &Shared, link: &Link, source: &Source) -> Result<(), String> {
+pub(super) async fn carry(
+    shared: &Shared,
+    link: &Link,
+    metadata: &ClusterMetadata,
+) -> Result<Result<(), String>, String> {
     if shared.node_context.config().authorization.is_none() {
         return Err("this cluster has no authorizer".to_owned());
     }
-    let described = source.admin.describe_acls(&AclFilter::ALL).await;
-    let at_source = described.map_err(|error| error.to_string())?;
-    let (inventory, listed) = resource_listing::take(shared, link, source, &at_source).await;
+    let at_source = match link.source.admin.describe_acls(&AclFilter::ALL).await {
+        Ok(acls) => acls,
+        Err(ClientError::Api { error, .. }) if error.code == ErrorCode::SECURITY_DISABLED => {
+            return Ok(Err("the source has no authorizer".to_owned()));
+        }
+        Err(error) => return Err(error.to_string()),
+    };
+    let (inventory, listed) = resource_listing::take(shared, link, metadata, &at_source).await;
     let image = shared.node_context.image();
     let mut ledger = Ledger::read(&image, &link.name);
     let recorded = ledger.fingerprints();
@@ -62,14 +121,14 @@ pub(super) async fn carry(shared: &Shared, link: &Link, source: &Source) -> Resu
     });
     apply(shared, &mut ledger, &carried, &plan).await?;
     if plan.omitted > 0 {
-        return Err(format!(
+        return Ok(Err(format!(
             "a link copies at most {} ACLs, and {} more are needed; narrow its `acls` option or \
              split it into several links",
             plan::ACLS_MAX,
             plan.omitted
-        ));
+        )));
     }
-    listed
+    Ok(listed)
 }
 
 /// Creates and deletes ACLs in this cluster until the ACLs that a cluster link owns match `plan`.

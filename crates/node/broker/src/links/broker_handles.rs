@@ -5,6 +5,7 @@ use crate::common::node_context::NodeContext;
 use crate::controller_client::{ControllerClient, TopicCreator};
 use crate::coordinators::coordinator_runtime::Groups;
 use crate::coordinators::share_state::Persister;
+use crate::coordinators::transactions::Transactions;
 use crate::data_plane::replicas::partitions::PartitionTable;
 use crate::tiering::reader::RemoteReader;
 use keld_client::ClusterMetadata;
@@ -23,6 +24,7 @@ pub(super) struct Shared {
     pub(super) partitions: Arc<PartitionTable>,
     pub(super) controller: Arc<ControllerClient>,
     pub(super) groups: Arc<Groups>,
+    pub(super) transactions: Arc<Transactions>,
     pub(super) share_states: Arc<Persister>,
     pub(super) topics: Arc<TopicCreator>,
     /// The client for the other brokers of this cluster, used to look up the end offsets of

@@ -1,6 +1,9 @@
 //! The fetcher task of a link. There is one for each source broker that leads a partition mirrored
 //! here, with one request in flight.
 
+mod missed_tombstones;
+mod truncation;
+
 use super::broker_handles::Shared;
 use super::divergence_check;
 use super::link::{Link, NextFetch};
@@ -8,13 +11,12 @@ use super::partition_fetch_state::PartitionFetch;
 use super::source_cluster_requests::{self, FetchPosition};
 use crate::data_plane::replicas::fetchers::session::{self, Session};
 use futures_util::stream::{self, StreamExt};
-use keld_client::{Client, OffsetSpec};
+use keld_client::Client;
 use keld_links::History;
 use keld_log::EpochEndOffset;
-use keld_replication::{Fetched, Partition, PartitionError, Truncated};
+use keld_replication::{Fetched, Partition};
 use keld_types::{
-    BrokerId, ErrorCode, IsolationLevel, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName,
-    TopicPartition,
+    BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName, TopicPartition,
 };
 use keld_wire::messages::fetch_response::PartitionData;
 use std::collections::BTreeMap;
@@ -87,14 +89,21 @@ impl Fetcher {
             }
             return;
         }
+        let mut owes_trim = false;
         for topic in response.responses {
             let name = TopicName::new(&*topic.topic);
             for data in topic.partitions {
                 let index = PartitionIndex::new(data.partition_index);
                 if let Some(fetch) = asked.remove(&TopicPartition::new(name.clone(), index)) {
+                    let (partition, start) = (Arc::clone(&fetch.partition), data.log_start_offset);
                     self.handle(fetch, data).await;
+                    // A trim stops at the high watermark, and a session would not report it again.
+                    owes_trim |= partition.offsets().is_some_and(|it| it.log_start.get() < start);
                 }
             }
+        }
+        if owes_trim && self.link.cut().is_none() {
+            self.session.restart();
         }
         // The response omits unchanged partitions. A new leadership here needs their offsets again.
         let now = self.shared.node_context.env.clock.monotonic();
@@ -186,12 +195,18 @@ impl Fetcher {
                     leader_epoch: LeaderEpoch::new(data.diverging_epoch.epoch),
                     end_offset: Offset::new(data.diverging_epoch.end_offset),
                 };
-                let (partition, asked) = (Arc::clone(&fetch.partition), fetch.position);
-                let truncate = move || partition.truncate_mirror(&asked, diverging);
-                self.truncate(&fetch, truncate, "the source does not have them").await;
+                let source_start = Offset::new(data.log_start_offset);
+                if let Err(reason) = Box::pin(self.truncate(&fetch, diverging, source_start)).await
+                {
+                    self.fail(&fetch, &reason);
+                }
             }
             ErrorCode::NONE => self.append(&fetch, data).await,
-            ErrorCode::OFFSET_OUT_OF_RANGE => self.handle_out_of_range(&fetch).await,
+            ErrorCode::OFFSET_OUT_OF_RANGE => {
+                if let Err(reason) = Box::pin(self.handle_out_of_range(&fetch)).await {
+                    self.fail(&fetch, &reason);
+                }
+            }
             code => {
                 self.fail(&fetch, &source_cluster_requests::refusal(code, &fetch.leader.topic));
                 if code != ErrorCode::TOPIC_AUTHORIZATION_FAILED {
@@ -203,6 +218,9 @@ impl Fetcher {
 
     async fn append(&self, fetch: &PartitionFetch, data: PartitionData) {
         let records = data.records.and_then(|records| records.to_bytes()).unwrap_or_default();
+        if let Err(reason) = self.check_tombstones(fetch, &records).await {
+            return self.fail(fetch, &reason);
+        }
         if let Some(preparation) = fetch.partition.prepare_fetched(&records) {
             preparation.await;
         }
@@ -211,25 +229,35 @@ impl Fetcher {
         let fetched = Fetched {
             records,
             high_watermark: Offset::new(data.high_watermark),
-            log_start: Offset::new(data.log_start_offset),
+            // The cut says when a trim applies.
+            log_start: Offset::new(if self.link.cut().is_some() {
+                0
+            } else {
+                data.log_start_offset
+            }),
         };
         let now = self.shared.node_context.env.clock.monotonic();
-        let result = if let Some(pool) = fetch.partition.fetched_pool(&fetched.records) {
-            let mirror = Arc::clone(&fetch.partition);
-            let position = fetch.position;
-            let response = fetched.clone();
-            let work = move || mirror.append_mirrored(&position, &response);
-            self.shared.node_context.env.block_in(pool, work).await.unwrap_or(Ok(None))
-        } else {
-            fetch.partition.append_mirrored(&fetch.position, &fetched)
+        let (link, mirror) = (Arc::clone(&self.link), Arc::clone(&fetch.partition));
+        let (position, high_watermark) = (fetch.position, fetched.high_watermark);
+        let pool = mirror.fetched_pool(&fetched.records);
+        let work = move || {
+            let may_append = link.may_append.read();
+            if *may_append { mirror.append_mirrored(&position, &fetched) } else { Ok(None) }
+        };
+        let result = match pool {
+            Some(pool) => {
+                self.shared.node_context.env.block_in(pool, work).await.unwrap_or(Ok(None))
+            }
+            None => work(),
         };
 
         match result {
             Ok(Some(_)) => {
                 self.link.with(&fetch.partition, |followed| {
-                    followed.fetched(&fetch.leader, Some(fetched.high_watermark), bytes, now)
+                    followed.fetched(&fetch.leader, Some(high_watermark), bytes, now)
                 });
             }
+            Ok(None) if !*self.link.may_append.read() => {}
             Ok(None) if fetch.partition.mirror_position() == Some(fetch.position) => {
                 self.fail(fetch, "this broker cannot act as the leader right now");
             }
@@ -237,66 +265,6 @@ impl Fetcher {
             Ok(None) => {}
             Err(error) => self.fail(fetch, &error.to_string()),
         }
-    }
-
-    /// Handles `OFFSET_OUT_OF_RANGE` from a cluster link's source cluster. If the source has
-    /// already deleted the next records, restarts the mirror partition at the source's log start
-    /// offset. For any other cause, reports the fetch as failed.
-    async fn handle_out_of_range(&self, fetch: &PartitionFetch) {
-        let name = fetch.at_source();
-        let mut range = [Offset::ZERO; 2];
-        for (bound, spec) in range.iter_mut().zip([OffsetSpec::Earliest, OffsetSpec::Latest]) {
-            let query = BTreeMap::from([(name.clone(), spec)]);
-            let listed =
-                self.link.source.admin.list_offsets(&query, IsolationLevel::ReadUncommitted);
-            match listed.await.map(|mut listed| listed.remove(&name)) {
-                Ok(Some(Ok(found))) => *bound = found.offset,
-                Ok(Some(Err(error))) => return self.fail(fetch, &error.to_string()),
-                Ok(None) => return self.fail(fetch, "the source returned no offsets"),
-                Err(error) => return self.fail(fetch, &error.to_string()),
-            }
-        }
-        let ([start, end], position) = (range, fetch.position);
-        if start > position.fetch_offset {
-            let partition = Arc::clone(&fetch.partition);
-            let restart = move || partition.restart_mirror(&position, start);
-            let why = format!("the source deleted its records below {start} before they were read");
-            return self.truncate(fetch, restart, &why).await;
-        }
-        let reason = format!(
-            "the source has offsets {start} to {end} and does not know the epoch of this mirror, \
-             which ends at {}; fail the topic over to keep its records, or delete it to mirror the \
-             source's",
-            position.fetch_offset
-        );
-        self.fail(fetch, &reason);
-    }
-
-    /// Runs `work`, which truncates or restarts a mirror partition's log, and reports any lost
-    /// records with the reason `why`.
-    async fn truncate(
-        &self,
-        fetch: &PartitionFetch,
-        work: impl FnOnce() -> Result<Option<Truncated>, PartitionError> + Send + 'static,
-        why: &str,
-    ) {
-        self.link.with(&fetch.partition, |followed| followed.diverged());
-        let position = fetch.position;
-        let loss = match self.shared.node_context.env.block("truncate a mirror", work).await {
-            Some(Ok(Some(truncated))) if truncated.log_end < position.fetch_offset => {
-                let last = position.fetch_offset + -1;
-                format!("offsets {} to {last} were truncated: {why}", truncated.log_end)
-            }
-            // A new mirror of a topic whose first records have expired loses nothing.
-            Some(Ok(Some(_))) if position.fetch_offset > position.log_start => {
-                format!("{why}, so the mirror restarted there")
-            }
-            Some(Err(error)) => return self.fail(fetch, &error.to_string()),
-            Some(Ok(_)) | None => return,
-        };
-        let (link, partition) = (&self.link.name, fetch.partition.topic_partition());
-        tracing::warn!(%link, %partition, "{loss}");
-        self.link.with(&fetch.partition, |followed| followed.lost(loss));
     }
 }
 

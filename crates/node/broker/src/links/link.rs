@@ -2,15 +2,17 @@
 
 use super::partition_fetch_state::{FetchTarget, PartitionFetch, PartitionFetchState};
 use super::source_cluster_requests::Source;
+use super::stored_cut::StoredCut;
 use crate::common::node_context::NodeContext;
 use keld_config::LinkConfig;
 use keld_env::Monotonic;
 use keld_links::{
-    GroupProblem, LinkState, MirrorOptions, PartitionReport, Report, SourceLeader, TopicProblem,
+    CutStatus, GroupProblem, LinkState, Loss, MirrorOptions, PartitionReport, Report, SourceLeader,
+    TopicProblem,
 };
 use keld_replication::Partition;
 use keld_types::{BrokerId, GroupId, TopicName, TopicPartition};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 
 /// The placeholder group name under which a cluster link reports an offset sync problem that
 /// affects all groups.
-const ALL_GROUPS: &str = "*";
+pub(super) const ALL_GROUPS: &str = "*";
 
 /// The topics that a cluster link cannot mirror, or cannot mirror completely, each with its
 /// problem. They are keyed by their names in this cluster.
@@ -39,6 +41,9 @@ pub(super) struct Link {
     /// A counter that is incremented when the set of mirror partitions or their leaders in the
     /// source cluster change.
     pub(super) assigned: watch::Sender<u64>,
+    /// Whether the mirrors may grow: not before the stored cut is known, nor after a final one. Each
+    /// append holds the lock.
+    pub(super) may_append: RwLock<bool>,
     state: Mutex<State>,
 }
 
@@ -63,10 +68,17 @@ struct State {
     /// that syncs the link's topics.
     topics_at: Option<Monotonic>,
     topic_problems: TopicProblems,
+    /// The former mirrors that lack records of the source.
+    former_mirror_losses: Vec<Loss>,
     /// The mirror partitions that this broker led at the last metadata refresh.
     partitions: BTreeMap<TopicPartition, PartitionFetchState>,
     /// The brokers of the source cluster for which this cluster link is running a fetcher task.
     fetchers: BTreeSet<BrokerId>,
+    cut: Option<Arc<StoredCut>>,
+    /// Why the last search has found no newer cut.
+    cut_problem: String,
+    /// Why this broker does not know the stored cut. After a start, it then fetches nothing.
+    cut_unreadable: String,
 }
 
 /// The next action of a cluster link's fetcher, which fetches mirror partitions from one broker of
@@ -102,9 +114,14 @@ impl Link {
                 group_problems: BTreeMap::new(),
                 topics_at: None,
                 topic_problems: BTreeMap::new(),
+                former_mirror_losses: Vec::new(),
                 partitions: BTreeMap::new(),
                 fetchers: BTreeSet::new(),
+                cut: None,
+                cut_problem: String::new(),
+                cut_unreadable: String::new(),
             }),
+            may_append: RwLock::new(!config.has_pipes),
             source: Source::new(node, name, &config),
             config,
             stop,
@@ -212,6 +229,49 @@ impl Link {
         state.topic_problems = problems;
     }
 
+    pub(super) fn former_mirrors_checked(&self, losses: Vec<Loss>) {
+        self.state.lock().former_mirror_losses = losses;
+    }
+
+    pub(super) fn has_topic_problem(&self, mirror: &TopicName) -> bool {
+        self.state.lock().topic_problems.contains_key(mirror)
+    }
+
+    /// The cut that this broker has last read, if it is valid.
+    pub(super) fn cut(&self) -> Option<Arc<StoredCut>> {
+        self.state.lock().cut.clone()
+    }
+
+    pub(super) fn set_cut(&self, cut: Option<Arc<StoredCut>>) {
+        let may_append = !cut.as_ref().is_some_and(|it| it.is_final);
+        let mut state = self.state.lock();
+        state.cut = cut;
+        state.cut_unreadable.clear();
+        drop(state);
+        if *self.may_append.read() != may_append {
+            *self.may_append.write() = may_append;
+            self.assigned.send_modify(|version| *version += 1);
+        }
+    }
+
+    pub(super) fn set_cut_unreadable(&self, problem: String) {
+        self.state.lock().cut_unreadable = problem;
+    }
+
+    pub(super) fn set_cut_problem(&self, problem: String) {
+        self.state.lock().cut_problem = problem;
+    }
+
+    pub(super) fn cut_status(&self, now_ms: i64) -> CutStatus {
+        let state = self.state.lock();
+        let problem = match &state.cut {
+            Some(cut) if cut.is_final => "a failover has not finished: run it again".to_owned(),
+            _ if self.config.is_paused => "the link is paused".to_owned(),
+            _ => state.cut_problem.clone(),
+        };
+        CutStatus { age: state.cut.as_ref().map(|it| it.age(now_ms)), problem }
+    }
+
     /// Replaces the set of mirror partitions that this broker leads, each given with its leader in
     /// the source cluster or the reason why it cannot be fetched. Returns the source brokers that
     /// need a new fetcher task.
@@ -255,6 +315,9 @@ impl Link {
 
     /// The next action of the fetcher for source broker `leader`.
     pub(super) fn next_fetch(&self, leader: BrokerId, now: Monotonic) -> NextFetch {
+        if !*self.may_append.read() {
+            return NextFetch::Wait(now + Duration::from_secs(60));
+        }
         let mut state = self.state.lock();
         let (mut fetches, mut retry_at) = (Vec::new(), None::<Monotonic>);
         for followed in state.partitions.values_mut() {
@@ -346,19 +409,24 @@ impl Link {
             cluster_id: state.cluster_id.clone(),
             groups_age: groups_at.map(|at| now.saturating_sub(at)),
             topics_age: state.topics_at.map(|at| now.saturating_sub(at)),
-            problem: match state.problem.is_empty() {
-                true => state.acl_problem.clone(),
-                false => state.problem.clone(),
-            },
+            problem: [&state.problem, &state.cut_unreadable, &state.acl_problem]
+                .into_iter()
+                .find(|it| !it.is_empty())
+                .cloned()
+                .unwrap_or_default(),
         };
         let topics = state.topic_problems.iter().map(|(name, problem)| Report::Topic {
             name: name.to_string(),
             problem: problem.clone(),
         });
-        let groups = state.group_problems.iter().map(|(name, problem)| Report::Group {
-            name: name.to_string(),
-            problem: problem.clone(),
+        let groups = state.group_problems.iter().map(|(name, problem)| match problem.is_loss {
+            true => Report::Loss(Loss {
+                topics: problem.topics.clone(),
+                message: format!("group {name}: {problem}"),
+            }),
+            false => Report::Group { name: name.to_string(), problem: problem.clone() },
         });
+        let topics = topics.chain(state.former_mirror_losses.iter().cloned().map(Report::Loss));
         let all_groups = coordinator_problem
             .map(|problem| Report::Group { name: ALL_GROUPS.to_owned(), problem: problem.into() });
         [link].into_iter().chain(topics).chain(groups).chain(all_groups).collect()

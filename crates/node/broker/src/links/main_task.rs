@@ -5,7 +5,9 @@ use super::broker_handles::Shared;
 use super::link::Link;
 use super::partition_fetch_state::FetchTarget;
 use super::topic_sync::TopicSync;
-use super::{acls, confirm_end_offsets, fetcher, offset_sync, source_cluster_requests};
+use super::{
+    acls, confirm_end_offsets, cut_holds, cut_search, fetcher, offset_sync, source_cluster_requests,
+};
 use keld_client::{ClientError, ClusterMetadata};
 use keld_env::Monotonic;
 use keld_links::MirrorOptions;
@@ -35,10 +37,15 @@ struct Manager {
 /// A cluster link's main task: starts its other tasks and keeps refreshing the source cluster's
 /// metadata, until the link is changed or deleted.
 pub(super) async fn run(shared: Arc<Shared>, link: Arc<Link>) {
+    let env = &shared.node_context.env;
+    env.spawn.spawn("link cut", Box::pin(cut_holds::run(Arc::clone(&shared), Arc::clone(&link))));
     if link.config.is_paused {
         return;
     }
-    let env = &shared.node_context.env;
+    if link.config.has_pipes {
+        let searching = cut_search::run(Arc::clone(&shared), Arc::clone(&link));
+        env.spawn.spawn("link cut search", Box::pin(searching));
+    }
     let offsets = offset_sync::run(Arc::clone(&shared), Arc::clone(&link), link.source.clone());
     env.spawn.spawn("link group sync", Box::pin(offsets));
     let confirming = confirm_end_offsets::run(Arc::clone(&shared), Arc::clone(&link));
@@ -72,6 +79,7 @@ async fn refresh(
     if !is_manager {
         *manager = Manager::default();
         link.topics_synced(None, Default::default());
+        link.former_mirrors_checked(Vec::new());
     }
     let mirrors = shared.mirrors(&link.name);
     if !is_manager && shared.led(&mirrors).next().is_none() {
@@ -110,7 +118,7 @@ async fn refresh(
         let has_new_mirror = mirrors.keys().any(|name| !manager.acls_cover.contains(name));
         let is_due = has_new_mirror || (manager.acls_due <= now && !mirrors.is_empty());
         if is_due && !link.config.acls.is_empty() {
-            link.acls_synced(acls::carry(shared, link, &link.source).await);
+            link.acls_synced(acls::carry(shared, link, &metadata).await.flatten());
             manager.acls_due = now + ACL_SYNC_INTERVAL;
             manager.acls_cover = mirrors.into_keys().collect();
         }

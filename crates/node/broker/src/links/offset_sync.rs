@@ -14,12 +14,12 @@ mod plan;
 mod share_group_offsets;
 
 use super::broker_handles::Shared;
-use super::link::Link;
+use super::link::{ALL_GROUPS, Link};
 use super::source_cluster_requests::Source;
 use crate::controller_client::OFFSETS_TOPIC;
-use eligible_mirrors::Mirrors;
+use eligible_mirrors::{MirrorOrigin, Mirrors};
 use futures_util::future::join_all;
-use group_listing::GroupKind;
+use group_listing::{GroupKind, Listing};
 use keld_coordinator::{GroupShard, OffsetOrigin};
 use keld_links::{GroupProblem, NameFilter};
 use keld_types::{BrokerId, GroupId, LeaderEpoch, PartitionIndex, TopicName};
@@ -36,6 +36,9 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// The number of groups whose offsets a cluster link copies concurrently, so that a slow group does
 /// not delay the others.
 const CONCURRENT_GROUPS: usize = 16;
+
+const HIDDEN_GROUPS: &str = "the source hides the groups that the link's user may not describe; grant \
+                             it DESCRIBE on the cluster, or name each group in the link's `groups`";
 
 /// The groups whose offsets a cluster link could not copy from its source cluster, each with the
 /// reason and a suggested fix.
@@ -101,10 +104,13 @@ pub(super) async fn sync_once(
     link: &Link,
     source: &Source,
 ) -> Result<Problems, Incomplete> {
-    if link.config.groups.is_empty() {
+    let has_mirrors = !shared.mirrors(&link.name).is_empty();
+    let copies_groups = !link.config.groups.is_empty();
+    // Even a link without groups lowers the local offsets after a failback.
+    if !copies_groups && (!has_mirrors || coordinators(shared).is_none()) {
         return Ok(Problems::new());
     }
-    if shared.mirrors(&link.name).is_empty() {
+    if !has_mirrors {
         return Err(Incomplete::NotReady);
     }
     let Some(coordinators) = coordinators(shared) else {
@@ -114,11 +120,25 @@ pub(super) async fn sync_once(
     };
     let (mirrors, metadata) =
         Mirrors::load(shared, link, source).await.map_err(Incomplete::Source)?;
-    let listing = group_listing::list(source, &metadata, &mirrors).await;
+    let mut listing = match copies_groups {
+        true => group_listing::list(source, &metadata, &mirrors).await,
+        false => Listing::default(),
+    };
     let pass = Pass { shared, link, source, mirrors };
 
     let chosen = NameFilter::new(&link.config.groups, &link.config.groups_exclude);
     let mut problems = Problems::new();
+    if listing.is_filtered {
+        // The source refuses a request for a hidden group, which is then reported.
+        for name in link.config.groups.iter().filter(|it| !it.contains('*')) {
+            listing.groups.entry(GroupId::new(name.as_str())).or_insert(GroupKind::Consumer);
+        }
+        if link.config.groups.iter().any(|it| it.contains('*')) {
+            let loss = GroupProblem { is_loss: true, ..HIDDEN_GROUPS.to_owned().into() };
+            problems.insert(GroupId::new(ALL_GROUPS), loss);
+        }
+    }
+
     let mut visits = Vec::new();
     for (group, kind) in listing.groups.iter().filter(|(group, _)| chosen.has(group.as_str())) {
         let index = shared.groups.partition_of(group.as_str());
@@ -135,12 +155,14 @@ pub(super) async fn sync_once(
             }
         }
     }
-    let local = pass.local_groups();
-    if listing.gap.is_none() {
-        let is_unlisted = |visit: &GroupSync| {
-            chosen.has(visit.group.as_str()) && !listing.groups.contains_key(&visit.group)
-        };
-        visits.extend(local.into_iter().filter(is_unlisted));
+    let is_failed_back =
+        pass.mirrors.topics.values().any(|it| it.history != MirrorOrigin::AlwaysMirror);
+    for visit in pass.local_groups() {
+        if !chosen.has(visit.group.as_str()) {
+            visits.extend(is_failed_back.then_some(GroupSync { ask_source: false, ..visit }));
+        } else if listing.gap.is_none() && !listing.groups.contains_key(&visit.group) {
+            visits.push(visit);
+        }
     }
 
     let was_ready = is_serving(shared, &coordinators);

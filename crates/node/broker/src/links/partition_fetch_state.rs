@@ -1,7 +1,7 @@
 //! The fetch state of one mirror partition that this broker leads: target, backoff and progress.
 
 use keld_env::Monotonic;
-use keld_links::{Confirmation, PartitionReport, Progress, SourceLeader};
+use keld_links::{Confirmation, MIRRORED_PIPE_POSITIONS, PartitionReport, Progress, SourceLeader};
 use keld_replication::{MirrorPosition, Partition};
 use keld_types::{LeaderEpoch, Offset, TopicPartition};
 use std::sync::Arc;
@@ -34,6 +34,10 @@ pub(super) struct PartitionFetch {
     /// Whether the mirror's log must be compared with the source leader's log before anything is
     /// appended or truncated.
     pub(super) needs_history_check: bool,
+    /// Whether this leader began the mirror's log, and has not caught up yet.
+    pub(super) is_first_copy: bool,
+    /// The time since the mirror was last complete, or since its first copy began.
+    pub(super) behind_for: Option<Duration>,
 }
 
 impl PartitionFetch {
@@ -63,9 +67,10 @@ pub(super) struct PartitionFetchState {
     /// Why the last attempt to confirm the source cluster's end offset failed; empty if it
     /// succeeded.
     unconfirmed: String,
-    /// A description of the mirror's last loss of records, through truncation or through retention
-    /// in the source cluster; empty if there was none.
-    loss: String,
+    /// A description of the mirror's last truncation; empty if there was none.
+    truncation: String,
+    /// When this leader found the log new. `None` if it had held records.
+    began_new: Option<Monotonic>,
     retry_at: Monotonic,
     failures: u32,
 }
@@ -74,6 +79,7 @@ impl PartitionFetchState {
     pub(super) fn new(partition: Arc<Partition>, now: Monotonic) -> Self {
         Self {
             own_epoch: partition.leader_and_epoch().1,
+            began_new: partition.offsets().filter(|it| it.log_end == Offset::ZERO).map(|_| now),
             partition,
             target: Err(String::new()),
             is_history_checked: false,
@@ -81,7 +87,7 @@ impl PartitionFetchState {
             bytes: 0,
             failure: String::new(),
             unconfirmed: String::new(),
-            loss: String::new(),
+            truncation: String::new(),
             retry_at: now,
             failures: 0,
         }
@@ -135,11 +141,14 @@ impl PartitionFetchState {
         if self.retry_at > now {
             return Err(self.retry_at);
         }
+        let lag = self.progress.lag(now);
         Ok(PartitionFetch {
             partition: Arc::clone(&self.partition),
             leader: target.leader.clone(),
             position,
             needs_history_check: !self.is_history_checked,
+            is_first_copy: self.began_new.is_some() && lag.is_none(),
+            behind_for: lag.or(self.began_new.map(|began| now.saturating_sub(began))),
         })
     }
 
@@ -195,10 +204,9 @@ impl PartitionFetchState {
         self.progress.interrupted();
     }
 
-    /// Stores a description of records that the mirror lost, for the link's status report. Fetching
-    /// continues.
-    pub(super) fn lost(&mut self, loss: String) {
-        self.loss = loss;
+    /// Stores a description of a truncation, for the link's status report.
+    pub(super) fn truncated(&mut self, description: String) {
+        self.truncation = description;
     }
 
     /// Records the result of asking the source cluster's `leader` to confirm the partition's end
@@ -233,12 +241,16 @@ impl PartitionFetchState {
 
     pub(super) fn report(&mut self, now: Monotonic) -> PartitionReport {
         let end = self.note_high_watermark();
-        let offsets = self.partition.offsets();
         let name = self.partition.topic_partition();
+        // Only the import of the pipes' positions must also wait until the cut has passed them.
+        let stable = match name.topic.as_str() {
+            MIRRORED_PIPE_POSITIONS => self.partition.offsets().map(|it| it.last_stable),
+            _ => self.partition.with_log(|log| log.first_unstable_offset()).flatten(),
+        };
         let mut causes =
             self.target.as_ref().err().into_iter().chain([&self.failure, &self.unconfirmed]);
         let cause = causes.find(|cause| !cause.is_empty());
-        let problems = cause.into_iter().chain([&self.loss]).filter(|text| !text.is_empty());
+        let problems = cause.into_iter().chain([&self.truncation]).filter(|text| !text.is_empty());
         PartitionReport {
             topic: name.topic.to_string(),
             index: name.partition.get(),
@@ -246,9 +258,7 @@ impl PartitionFetchState {
             end: end.map(Offset::get),
             lag: self.progress.lag(now),
             confirmation_age: self.progress.confirmation_age(now),
-            open_transaction: offsets
-                .filter(|offsets| offsets.last_stable < offsets.high_watermark)
-                .map(|offsets| offsets.last_stable.get()),
+            open_transaction: stable.filter(|it| Some(*it) < end).map(Offset::get),
             bytes: i64::try_from(self.bytes).unwrap_or(i64::MAX),
             problem: problems.map(String::as_str).collect::<Vec<_>>().join("; "),
         }

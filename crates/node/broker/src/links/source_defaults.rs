@@ -17,6 +17,10 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 /// The `ConfigEntry::source` of a value that is stored for all brokers.
 const CLUSTER_DEFAULT: i8 = 3;
 
+const POLICY: &str = "cleanup.policy";
+/// The settings that keep compaction from removing a record.
+const COMPACTION_DELAYS: [&str; 2] = ["delete.retention.ms", "min.compaction.lag.ms"];
+
 /// The inherited settings that one round has asked the source brokers for.
 pub(super) struct SourceDefaults<'a> {
     metadata: &'a ClusterMetadata,
@@ -61,6 +65,37 @@ impl<'a> SourceDefaults<'a> {
                 );
             }
             entry.value = Some(chosen.to_owned());
+        }
+        self.delay_compaction(source, topic, own, entries).await
+    }
+
+    /// Keeps a mirror from starting to compact with inherited delays that only one of several
+    /// brokers has reported.
+    async fn delay_compaction(
+        &mut self,
+        source: &Client,
+        topic: &str,
+        own: Option<&ConfigMap>,
+        entries: &mut [ConfigEntry],
+    ) -> Result<(), ClientError> {
+        let compacts = |policy: Option<&String>| policy.is_some_and(|it| it.contains("compact"));
+        let Some(index) = entries.iter().position(|it| it.name == POLICY) else { return Ok(()) };
+        if !compacts(entries[index].value.as_ref()) || compacts(own.and_then(|it| it.get(POLICY))) {
+            return Ok(());
+        }
+
+        let mut is_unconfirmed = false;
+        for delay in entries.iter().filter(|it| COMPACTION_DELAYS.contains(&it.name.as_str())) {
+            if delay.is_topic_override() || delay.source == CLUSTER_DEFAULT {
+                continue;
+            }
+            if !self.values.contains_key(&delay.name) {
+                self.ask(source, topic, std::slice::from_ref(&delay.name)).await?;
+            }
+            is_unconfirmed |= lacks_second_answer(&self.answers(topic, delay));
+        }
+        if is_unconfirmed {
+            entries[index].value = Some(String::new());
         }
         Ok(())
     }
@@ -122,13 +157,17 @@ async fn describe(source: &Client, broker: BrokerId, topic: &str) -> BTreeMap<St
 /// unlimited minimum lag can exceed the topic's maximum.
 fn initial(name: &str, answers: &[Option<String>]) -> Option<&'static str> {
     let values: Vec<&String> = answers.iter().flatten().collect();
-    let is_unconfirmed = answers.len() > 1 && values.len() < 2;
+    let is_unconfirmed = lacks_second_answer(answers);
     let is_disputed = values.iter().any(|it| Some(it) != values.first());
     match name {
-        "cleanup.policy" if is_unconfirmed || is_disputed => Some(""),
+        POLICY if is_unconfirmed || is_disputed => Some(""),
         "retention.ms" | "retention.bytes" if is_unconfirmed => Some("-1"),
         _ => None,
     }
+}
+
+fn lacks_second_answer(answers: &[Option<String>]) -> bool {
+    answers.len() > 1 && answers.iter().flatten().count() < 2
 }
 
 /// Returns `value` if all brokers agree. Otherwise returns the largest limit, or the mirror's `own`

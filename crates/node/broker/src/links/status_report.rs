@@ -5,6 +5,7 @@
 
 use super::broker_handles::Shared;
 use super::link::Link;
+use super::recorded_losses;
 use crate::controller_client::OFFSETS_TOPIC;
 use keld_links::{Lag, MirrorOptions, PartitionReport, Report};
 use keld_types::{BrokerId, TopicName};
@@ -55,7 +56,13 @@ pub(super) fn report(shared: &Shared, link: &Link) -> Vec<Report> {
     let is_idle = !manages_topics && partitions.is_empty();
     let now = shared.node_context.env.clock.monotonic();
     let mut lines = link.report(now, is_idle, coordinator_problem);
+    if manages_topics && link.config.has_pipes && !mirrors.is_empty() {
+        lines.push(Report::Cut(link.cut_status(shared.node_context.env.clock.wall_ms())));
+    }
     let listed = mirrors.keys().filter(|name| manages_topics || reported.contains(name.as_str()));
+    lines.extend(
+        listed.clone().filter_map(|it| recorded_losses::report(&image, it)).map(Report::Loss),
+    );
     lines.extend(listed.filter_map(|name| {
         let partitions = i32::try_from(image.topic(name)?.partitions.len()).ok()?;
         Some(Report::Mirror { topic: name.to_string(), partitions })

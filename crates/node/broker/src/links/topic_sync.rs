@@ -4,6 +4,7 @@ use super::broker_handles::{Shared, marks_of};
 use super::link::{Link, TopicProblems};
 use super::mirror_topic_configs::{self, Changes};
 use super::source_defaults::SourceDefaults;
+use super::{acls, former_mirrors};
 use keld_client::{
     ApiResult, ClientError, ClusterMetadata, ConfigEntry, ConfigResource, ConfigResourceType,
 };
@@ -75,6 +76,14 @@ impl TopicSync {
                 pass.sync_settings(mirrors).await?;
             }
             self.settings_problems = pass.problems;
+
+            // Only a promotion of the remaining mirrors needs this check.
+            let former = problems.iter().filter(|(_, it)| it.kind == ProblemKind::Taken);
+            let former = former.map(|(name, _)| name.clone());
+            let former: Vec<TopicName> =
+                former.filter(|name| !mirrors.is_empty() && !is_cluster_internal(name)).collect();
+            let losses = Box::pin(former_mirrors::losses(shared, link, metadata, &former)).await?;
+            link.former_mirrors_checked(losses);
             if !has_changed {
                 self.complete_at = Some(began);
             }
@@ -184,6 +193,13 @@ impl Pass<'_> {
                 configs: configs.collect(),
                 ..CreatableTopic::default()
             });
+        }
+
+        let names = topics.iter().map(|it| it.name.to_string()).collect();
+        let withheld = Box::pin(acls::protect(self.shared, self.link, self.metadata, names)).await;
+        topics.retain(|it| !withheld.contains_key(it.name.as_str()));
+        for (name, message) in withheld {
+            self.fail(TopicName::new(name), message);
         }
 
         let results = self.request_creation(topics).await;

@@ -1,7 +1,7 @@
 //! Observability of a node: metrics, readiness and request traces, and the hooks of the services
 //! that watch it.
 
-use crate::common::node_context::BalancerHandle;
+use crate::common::node_context::{BalancerHandle, PipeWorkerHandle};
 use crate::network::request_metrics::TracedBatch;
 use crate::node::Node;
 use crate::observability::metrics::{KafkaSnapshot, RaftStats, ReplicaStats, Snapshot};
@@ -31,6 +31,11 @@ impl Node {
     /// Registers the balancer whose status this node serves. Only the first call has an effect.
     pub fn set_balancer(&self, balancer: impl BalancerHandle + 'static) {
         self.node_context.balancer.set(Box::new(balancer)).ok();
+    }
+
+    /// Registers the worker that runs this node's pipes. Only the first call has an effect.
+    pub fn set_pipe_worker(&self, worker: impl PipeWorkerHandle + 'static) {
+        self.node_context.pipe_worker.set(Box::new(worker)).ok();
     }
 
     /// Returns a receiver that is notified after each change of [`Self::image`] and

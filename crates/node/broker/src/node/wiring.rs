@@ -268,7 +268,7 @@ impl Coordinators {
             &base.node_context,
             Arc::clone(&data_plane.partitions),
             Arc::clone(&base.controller),
-            Arc::clone(&groups),
+            (Arc::clone(&groups), Arc::clone(&transactions)),
             Arc::clone(&share_persister),
             (Arc::clone(&base.topics), data_plane.reader.clone()),
         ));

@@ -30,11 +30,12 @@ use std::time::Duration;
 /// How often the revocation lists are read while an owner has a certificate.
 const REVOCATION_INTERVAL: Duration = Duration::from_secs(2);
 
-/// The topics that broad ACLs do not cover: the audit log, and the definitions and positions of pipes.
+/// The topics that broad ACLs do not cover: the audit log, the state of pipes, and a link's cut.
 const PROTECTED_TOPICS: &[&str] = &[
     "_keld_audit",
     keld_definitions::PIPES_TOPIC,
     keld_definitions::PIPE_POSITIONS_TOPIC,
+    keld_links::LINK_CUT_TOPIC,
     keld_links::MIRRORED_PIPES,
     keld_links::MIRRORED_PIPE_POSITIONS,
 ];

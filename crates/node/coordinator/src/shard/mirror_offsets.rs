@@ -10,7 +10,9 @@ use crate::offsets::CommittedOffset;
 use crate::record;
 use crate::request::STRING_LENGTH_MAX;
 use crate::shard_output::{Reply, ReplyToken, Step};
-use keld_types::{ErrorCode, GroupId, LeaderEpoch, Offset, TopicId, TopicName, TopicPartition};
+use keld_types::{
+    ErrorCode, GroupId, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName, TopicPartition,
+};
 use keld_wire::messages::{
     AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, InitializeShareGroupStateRequest,
 };
@@ -35,11 +37,28 @@ pub struct StoredOffset {
 }
 
 impl GroupShard {
-    pub(super) fn origin_of_commit(&self, topic: &TopicName) -> OffsetOrigin {
+    /// The `keld.mirror.epoch` with which commits on `topic` are marked, if it is a mirror.
+    pub(super) fn mirror_epoch_of_commit(&self, topic: &TopicName) -> Option<LeaderEpoch> {
         // After `failback` the epoch is 0 until the link has reached the source. Until then the log
         // is not truncated, so the commit still refers to the topic's former history.
-        let epoch = self.cluster.mirror_epoch(topic).filter(|epoch| epoch.get() > 0);
-        epoch.map_or(OffsetOrigin::Unmarked, OffsetOrigin::OnMirror)
+        self.cluster.mirror_epoch(topic).filter(|epoch| epoch.get() > 0)
+    }
+
+    pub(super) fn origin_of_commit(
+        &self,
+        mirror_epoch: Option<LeaderEpoch>,
+        group: &GroupId,
+        (topic, partition): (&TopicName, i32),
+    ) -> OffsetOrigin {
+        let Some(epoch) = mirror_epoch else { return OffsetOrigin::Unmarked };
+        let partitions = self.offsets.of_group(group.as_str()).and_then(|it| it.get(topic));
+        let before = partitions.and_then(|it| it.get(&PartitionIndex::new(partition)));
+        let copied = match before.map(|it| (it.origin, it.offset)) {
+            Some((OffsetOrigin::Copied, offset)) => offset,
+            Some((OffsetOrigin::OnMirror(known, copied), _)) if known == epoch => copied,
+            _ => Offset::NONE,
+        };
+        OffsetOrigin::OnMirror(epoch, copied)
     }
 
     /// The committed offsets of a group, without those of deleted topics.

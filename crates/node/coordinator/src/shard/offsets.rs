@@ -54,7 +54,7 @@ impl GroupShard {
         let mut topics = Vec::with_capacity(request.topics.len());
         for topic in &request.topics {
             let name = TopicName::new(&*topic.name);
-            let origin = self.origin_of_commit(&name);
+            let mirror_epoch = self.mirror_epoch_of_commit(&name);
             let mut partitions = Vec::with_capacity(topic.partitions.len());
             for partition in &topic.partitions {
                 let metadata = partition.committed_metadata.as_deref().unwrap_or_default();
@@ -69,7 +69,11 @@ impl GroupShard {
                         commit_timestamp_ms: now.wall_ms,
                         expire_timestamp_ms,
                         topic_id: TopicId::new(topic.topic_id),
-                        origin,
+                        origin: self.origin_of_commit(
+                            mirror_epoch,
+                            &id,
+                            (&name, partition.partition_index),
+                        ),
                     };
                     let index = PartitionIndex::new(partition.partition_index);
                     self.out.records.push(record::offset_commit(&id, &name, index, &committed));

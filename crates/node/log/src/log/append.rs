@@ -288,7 +288,7 @@ impl PartitionLog {
         leader_epoch: LeaderEpoch,
     ) -> Result<bool, LogError> {
         match batches {
-            [batch] => self.differs_from_stored(batch, duplicate.first_offset, leader_epoch),
+            [batch] => self.differs_from_stored(batch, duplicate, leader_epoch),
             _ => Ok(false),
         }
     }

@@ -185,7 +185,12 @@ impl PartitionLog {
     /// Whether compaction may have removed records that the log would otherwise have, whatever the
     /// cleanup policy is now.
     pub fn has_been_compacted(&self) -> bool {
-        self.shared.cleaned.get(&self.partition).is_some_and(|end| end > self.log_start)
+        self.compacted_end().is_some()
+    }
+
+    /// The offset below which that is so.
+    pub fn compacted_end(&self) -> Option<Offset> {
+        self.shared.cleaned.get(&self.partition).filter(|end| *end > self.log_start)
     }
 
     /// Returns the first offset that is not compacted yet. This is the offset in the cleaner

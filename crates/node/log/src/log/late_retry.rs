@@ -11,6 +11,7 @@
 //! whose IDs can equal local ones. The records are therefore compared.
 
 use super::PartitionLog;
+use super::append::AppendInfo;
 use crate::error::LogError;
 use crate::producers::BatchMetadata;
 use crate::segment_scan::LOOKUP_WINDOW;
@@ -42,27 +43,39 @@ impl PartitionLog {
         Ok(original.map(|original| BatchMetadata::of(original.header())))
     }
 
-    /// Whether `retry` is known to have other records than the batch at `offset`, which is one of
-    /// its producer's last five and has its sequence numbers.
+    /// Whether `retry` is another batch than `original`, which is one of its producer's last five
+    /// and has its sequence numbers.
     ///
-    /// Only a batch of an earlier leader epoch can be another cluster's. One that is deleted,
-    /// compacted or not in the page cache counts as repeated, as in Kafka. So does one that differs
-    /// only in its timestamps, because a client may rebuild a batch to send it again.
+    /// A batch that another cluster may have written counts as repeated only with evidence: the same
+    /// records and timestamps, or the same timestamp if it cannot be read.
+    ///
+    /// A batch of this cluster that is deleted, compacted or not in the page cache counts as repeated,
+    /// as in Kafka. So does one that differs only in its timestamps, because a client may rebuild a
+    /// batch to send it again.
     #[cold]
     pub(super) fn differs_from_stored(
         &mut self,
         retry: &Validated,
-        offset: Offset,
+        original: &AppendInfo,
         leader_epoch: LeaderEpoch,
     ) -> Result<bool, LogError> {
-        if self.epoch_for_offset(offset).is_none_or(|epoch| epoch == leader_epoch) {
+        let written_in = self.epoch_for_offset(original.first_offset);
+        if written_in == Some(leader_epoch) {
             return Ok(false);
         }
-        let stored = self.search_now(|log| log.batch_at(offset))?;
-        Ok(stored.is_some_and(|stored| {
-            stored.header().record_count == retry.header.record_count
-                && !has_same_records(retry, &stored)
-        }))
+        let cluster =
+            |epoch: LeaderEpoch| epoch.get() / self.config.append.sequence_scope.epochs_per_cluster;
+        let may_be_foreign = written_in.map_or(0, cluster) != cluster(leader_epoch);
+
+        let stored = match written_in {
+            Some(_) => self.search_now(|log| log.batch_at(original.first_offset))?,
+            None => None,
+        };
+        Ok(match stored.filter(|it| it.header().record_count == retry.header.record_count) {
+            Some(stored) if may_be_foreign => !repeats(retry, &stored),
+            Some(stored) => !has_same_records(retry, &stored),
+            None => may_be_foreign && original.log_append_time_ms != retry.header.max_timestamp,
+        })
     }
 
     /// Reads the intact batch whose base offset is `offset`, if the log has one.

@@ -185,6 +185,7 @@ impl PartitionLog {
             lacks_txn_entry: false,
             was_tiered: false,
             protected_after_ms: None,
+            stable_max: None,
         }
     }
 

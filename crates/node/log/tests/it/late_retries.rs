@@ -212,6 +212,29 @@ fn other_records_with_the_sequence_numbers_of_a_promoted_mirror_are_not_acknowle
 }
 
 #[test]
+fn a_batch_of_another_cluster_counts_as_repeated_only_with_evidence() {
+    let mut simulation = Simulation::new(1);
+    let process = simulation.process("broker");
+    format(process.disk());
+    let (env, page_cache) = SlowReads::wrap(process.env(), "/topic-0/", Duration::from_secs(1));
+    let directory = LogDirectory::open(env.disk, DIR.into()).unwrap();
+    let mut config = LogConfig::default();
+    config.append.sequence_scope.epochs_per_cluster = 1_000_000;
+    let mut log = open_log(&directory, &config).unwrap();
+    write(&mut log, &from(7, 0, 1));
+
+    let mut is_dropped = |value: &[u8], timestamp| {
+        let bytes = batch(&[value], timestamp, Some(Producer { id: 7, epoch: 0, sequence: 0 }));
+        append_bytes(&mut log, &bytes, 1_000_000, NOW).is_ok_and(|info| info.is_duplicate)
+    };
+    assert!(!is_dropped(b"x", NOW + 1), "the same value from another producer");
+    assert!(is_dropped(b"x", NOW));
+    page_cache.chill();
+    assert!(!is_dropped(b"new", NOW + 1));
+    assert!(is_dropped(b"x", NOW));
+}
+
+#[test]
 fn a_retry_is_recognized_after_the_topics_codec_changed() {
     let mut config = LogConfig::default();
     config.append.compression = CompressionTarget::Codec(Compression::Gzip.into());

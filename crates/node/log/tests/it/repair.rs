@@ -110,7 +110,7 @@ fn truncated_committed_records_are_kept_in_a_bounded_number_of_files() {
     let size = bytes.len() / 5;
     let list = |disk: &SimDisk| TruncatedRecords::list(disk, &Path::new(DIR).join("topic-0"));
     log.set_high_watermark(offset(4));
-    log.keep_committed_from(offset(2), NOW);
+    log.keep_committed_from(offset(2), NOW, keld_log::TruncationCause::Election);
     log.truncate_to(offset(2), NOW).unwrap();
 
     let disk = disk.crashed(Crash::PowerLossAll);
@@ -123,11 +123,12 @@ fn truncated_committed_records_are_kept_in_a_bounded_number_of_files() {
     let mut log = open_log(&directory, &LogConfig::default()).unwrap();
     assert_eq!(read_values(&mut log).unwrap().len(), 2);
     log.set_high_watermark(offset(2));
+    log.keep_committed_from(offset(1), NOW, keld_log::TruncationCause::Link);
     for later in 1..=10 {
-        log.keep_committed_from(offset(1), NOW + later);
+        log.keep_committed_from(offset(1), NOW + later, keld_log::TruncationCause::Election);
     }
     let times: Vec<i64> = list(&disk).unwrap().iter().map(|it| it.truncated_ms - NOW).collect();
-    assert_eq!(times, [3, 4, 5, 6, 7, 8, 9, 10]);
+    assert_eq!(times, [0, 3, 4, 5, 6, 7, 8, 9, 10], "a link's copy is never replaced");
 }
 
 #[test]

@@ -44,7 +44,8 @@ fn follow(mirror: &Arc<Partition>, source: &Partition) -> Offset {
     let position = mirror.mirror_position().expect("it leads a mirror");
     let read = ask(source, &position);
     if let Some(diverging) = read.diverging {
-        let cut = mirror.truncate_mirror(&position, diverging).unwrap().expect("in time");
+        let target = mirror.mirror_diverges_at(&position, diverging).unwrap().expect("in time");
+        let cut = mirror.truncate_mirror(&position, target).unwrap().expect("in time");
         return cut.log_end;
     }
     let fetched = Fetched {

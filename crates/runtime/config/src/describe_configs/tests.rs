@@ -50,7 +50,7 @@ fn a_topic_config_lists_its_synonyms_from_every_source() {
     assert_eq!(find(&entries, "retention.ms").value.as_deref(), Some("5000"));
     let plain = find(&entries, "remote.storage.enable");
     assert_eq!((plain.source, plain.synonyms.len()), (ConfigSource::Default, 0));
-    assert_eq!(entries.len(), 51, "the internal option is not listed unless it is set");
+    assert_eq!(entries.len(), 52, "the internal option is not listed unless it is set");
     assert_eq!(find(&entries, "min.cleanable.dirty.ratio").value.as_deref(), Some("0.5"));
 }
 

@@ -258,7 +258,9 @@ impl Accumulator {
                 self.incomplete.insert(id);
                 is_ready = true;
                 let core = BatchCore { id, promise: Promise::default(), memory, created: now() };
-                let builder = BatchBuilder::new(self.compression);
+                // A batch that follows a full one will probably fill too.
+                let capacity = if is_full { self.batch_bytes } else { 0 };
+                let builder = BatchBuilder::new(self.compression).capacity(capacity);
                 let builder = builder.transactional(self.transaction.is_some());
                 queue.open.insert(OpenBatch { builder, core })
             }

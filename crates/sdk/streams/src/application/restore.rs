@@ -12,7 +12,7 @@ use crate::store::{AfterSave, Snapshot, StateDb, Store};
 use crate::task::Task;
 use crate::task_state::{Failure, StoreId};
 use crate::topology_graph::Topic;
-use keld_client::{Client, Consumer, ConsumerRecord};
+use keld_client::{Client, Consumer, ConsumerRecord, TopicMetadata};
 use keld_env::Monotonic;
 use keld_transport::timer;
 use keld_types::{ErrorCode, IsolationLevel, Offset, PartitionIndex, TopicPartition};
@@ -35,6 +35,16 @@ const NO_TOPIC_ID: [u8; 16] = [0; 16];
 /// An older one could miss deletions, because compaction removes changelog tombstones after one
 /// day.
 const SNAPSHOT_AGE_MAX_MS: i64 = 12 * 60 * 60 * 1000;
+
+/// A link raises a topic's leader epochs above the next multiple of this when it makes it a mirror.
+const EPOCHS_PER_CLUSTER: i32 = 1_000_000;
+
+/// The ID of `topic`, changed by each failback. That gives its later offsets to other records.
+fn log_id(topic: &TopicMetadata) -> [u8; 16] {
+    let epoch = topic.partitions.iter().map(|it| it.leader_epoch.get()).max().unwrap_or(0);
+    let failbacks = u128::try_from(epoch / EPOCHS_PER_CLUSTER).unwrap_or(0);
+    (u128::from_be_bytes(*topic.id.uuid().as_bytes()) ^ failbacks).to_be_bytes()
+}
 
 /// The restore progress of one store's changelog partition.
 #[derive(Debug)]
@@ -171,7 +181,7 @@ impl Restorer {
         let mut deleted = None;
         for (partition, followed) in &mut self.followed {
             let error = known.refused.get(&partition.topic);
-            let id = known.topics.get(&partition.topic).map(|topic| *topic.id.uuid().as_bytes());
+            let id = known.topics.get(&partition.topic).map(log_id);
             let is_missing = error
                 .is_some_and(|it| it.code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
                 || id.is_some_and(|id| id != followed.topic && followed.topic != NO_TOPIC_ID);
@@ -202,8 +212,7 @@ impl Restorer {
         let mut begun = Vec::new();
         for (store, end) in stores {
             let partition = self.log(store);
-            let id = known.topics.get(&partition.topic).map(|topic| topic.id);
-            let topic = id.map_or(NO_TOPIC_ID, |id| *id.uuid().as_bytes());
+            let topic = known.topics.get(&partition.topic).map_or(NO_TOPIC_ID, log_id);
             let snapshot = self.open(store, topic, end).await?;
             let followed =
                 ChangelogProgress { store, topic, end: None, saving: None, is_missing: false };

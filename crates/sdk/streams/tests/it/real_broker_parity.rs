@@ -44,9 +44,11 @@ async fn write_all(client: &Client, random: &mut Random) {
         let place = random.below(2);
         let key = ["x", "y", "xy"][usize::try_from(random.below(3)).expect("small")];
         let topic = TopicName::new(["a", "b"][usize::try_from(place).expect("small")]);
+        // 5 has no foreign key, and the join by value must keep one row.
+        let value = random.below(if key == "x" { 5 } else { 6 });
         let record = ProducerRecord {
             timestamp: i64::try_from(time - late + place).ok(),
-            ..ProducerRecord::new(topic, random.below(6).to_string()).with_key(key)
+            ..ProducerRecord::new(topic, value.to_string()).with_key(key)
         };
         producer.send(record).await.expect("taken");
     }

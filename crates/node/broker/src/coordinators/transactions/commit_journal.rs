@@ -7,15 +7,23 @@
 use super::marker_report::MarkerReport;
 use crate::controller_client::OFFSETS_TOPIC;
 use keld_catalog::{Commit, Id};
+use keld_env::Monotonic;
 use keld_metadata::ClusterImage;
 use keld_types::{ProducerId, TopicPartition};
 use parking_lot::{Mutex, MutexGuard};
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::OnceLock;
+use std::time::Duration;
 
 /// The maximum weight of the commits that the journal holds until they are read, in markers. They
 /// take about 20 MB.
 const MARKERS_MAX: usize = 500_000;
+
+/// The name under which the catalog's writer reads the journal. A link's name is never empty.
+pub(crate) const CATALOG_READER: &str = "";
+
+/// How long the journal keeps commits for a link that has stopped reading.
+const READER_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// An in-memory journal of the transaction commits that this node has coordinated since it started.
 #[derive(Debug, Default)]
@@ -30,6 +38,8 @@ struct Entries {
     /// node started.
     commits: VecDeque<(u64, Commit)>,
     markers: usize,
+    /// The number of commits that each reader has, and the time of its last read.
+    readers: BTreeMap<String, (u64, Monotonic)>,
 }
 
 impl Entries {
@@ -85,13 +95,20 @@ impl CommitJournal {
         }
     }
 
-    /// Drops the first `skipped` transaction commits from the journal, counted since the node
-    /// started. Returns the remaining ones, and the total number of commits since the node started.
-    pub(crate) fn read(&self, skipped: u64) -> (Vec<Commit>, u64) {
+    /// Returns the commits after the first `skipped`, counted since the node started, and the total
+    /// number. Drops those that all readers have skipped.
+    pub(crate) fn read(&self, reader: &str, skipped: u64, now: Monotonic) -> (Vec<Commit>, u64) {
         let Some(mut entries) = self.entries() else { return (Vec::new(), 0) };
-        while entries.commits.front().is_some_and(|(number, _)| *number < skipped) {
+        entries.readers.insert(reader.to_owned(), (skipped, now));
+        entries
+            .readers
+            .retain(|name, (_, at)| name == CATALOG_READER || now < *at + READER_TIMEOUT);
+
+        let needed = entries.readers.values().map(|(count, _)| *count).min().unwrap_or(skipped);
+        while entries.commits.front().is_some_and(|(number, _)| *number < needed) {
             entries.drop_oldest();
         }
-        (entries.commits.iter().map(|(_, commit)| commit.clone()).collect(), entries.count)
+        let unread = entries.commits.iter().filter(|(number, _)| *number >= skipped);
+        (unread.map(|(_, commit)| commit.clone()).collect(), entries.count)
     }
 }

@@ -8,7 +8,7 @@ use super::task_runs::{TaskRun, TaskRuns};
 use crate::common::node_context::NodeContext;
 use crate::data_plane::producer_id_usage::ProducerIdUsage;
 use keld_diagnostics::{StorageStatus, StorageTask, TaskProgress, Truncation};
-use keld_log::{PartitionLog, TruncatedRecords};
+use keld_log::{PartitionLog, TruncatedRecords, TruncationCause};
 use keld_quorum::QuorumHandle;
 use keld_replication::Partition;
 use std::sync::Arc;
@@ -148,7 +148,7 @@ impl StorageQueries {
         }
     }
 
-    /// Lists the copies of truncated records, newest first. The files are the only record of a
+    /// Lists the copies of truncated records, newest first and a link's last. The files are the only record of a
     /// truncation, so it is reported across restarts and until an operator removes them.
     fn truncations(&self) -> Vec<Truncation> {
         let disk = self.node_context.env.disk.as_ref();
@@ -161,13 +161,15 @@ impl StorageQueries {
             copies.extend(listed.into_iter().map(|copy| (copy, name.clone())));
         }
 
-        copies.sort();
+        // The list is cut short, so the truncations that the user asked for must not displace others.
+        copies.sort_by_cached_key(|it| (it.0.cause == TruncationCause::Election, it.clone()));
         let describe = |(copy, partition): (TruncatedRecords, String)| Truncation {
             partition,
             from: copy.from.get(),
             to: copy.to.get(),
             path: copy.path.display().to_string(),
             is_complete: copy.is_complete,
+            is_by_link: copy.cause == TruncationCause::Link,
         };
         copies.into_iter().rev().map(describe).collect()
     }

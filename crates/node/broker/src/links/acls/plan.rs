@@ -25,6 +25,8 @@ pub(super) const ACLS_MAX: usize = 100_000;
 pub(super) struct Inventory {
     /// The names of the cluster link's mirror topics.
     pub(super) mirrors: BTreeSet<String>,
+    /// The names of the mirrors that the link has yet to create. They get only denials.
+    pub(super) planned: BTreeSet<String>,
     /// The names of the topics that were mirror topics of a cluster link and have been failed over.
     pub(super) former_mirrors: BTreeSet<String>,
     /// The group ids in the source cluster and in this one. `None` if they could not be listed.
@@ -71,6 +73,7 @@ pub(super) fn plan(inputs: &Inputs<'_>) -> Plan {
     let Inputs { config, carried, inventory, .. } = *inputs;
     let selected = select(inputs);
     let mirrors = Scope::new(inventory.mirrors.clone(), &BTreeSet::new());
+    let with_planned = Scope::new(&inventory.mirrors | &inventory.planned, &BTreeSet::new());
     let former_mirrors = Scope::new(inventory.former_mirrors.clone(), &BTreeSet::new());
     let groups = scope_of(inputs, &selected, ResourceType::Group, inventory.groups.as_ref());
     let ids = inventory.transactional_ids.as_ref();
@@ -78,6 +81,9 @@ pub(super) fn plan(inputs: &Inputs<'_>) -> Plan {
     let mut acls = BTreeSet::new();
     for acl in &selected {
         acls.extend(match acl.resource_type {
+            ResourceType::Topic if acl.permission == Permission::Deny => {
+                with_planned.restrict(&with_prefix(acl, &config.prefix))
+            }
             ResourceType::Topic => mirrors.restrict(&with_prefix(acl, &config.prefix)),
             ResourceType::Group => groups.restrict(acl),
             _transactional_id => ids.restrict(acl),

@@ -5,8 +5,8 @@ use super::plan::{Inventory, Names};
 use crate::links::broker_handles::Shared;
 use crate::links::link::Link;
 use crate::links::source_cluster_requests::Source;
-use keld_client::TransactionFilter;
-use keld_links::{MirrorOptions, has_epochs_of_mirrors, is_cluster_internal};
+use keld_client::{ClusterMetadata, TransactionFilter};
+use keld_links::{MirrorOptions, NameFilter, has_epochs_of_mirrors, is_cluster_internal};
 use keld_metadata::{ClusterImage, ConfigResource, TopicImage};
 use keld_security::acl::{Acl, ResourceType};
 use keld_types::{BrokerId, ErrorCode, TopicName};
@@ -24,9 +24,10 @@ const GROUPS_PER_REQUEST: usize = 200;
 pub(super) async fn take(
     shared: &Shared,
     link: &Link,
-    source: &Source,
+    metadata: &ClusterMetadata,
     at_source: &[Acl],
 ) -> (Inventory, Result<(), String>) {
+    let source = &link.source;
     let is_needed = |resource_type| {
         link.config.prefix.is_empty()
             && at_source.iter().any(|it| it.resource_type == resource_type)
@@ -52,6 +53,13 @@ pub(super) async fn take(
             _other => continue,
         };
     }
+
+    let chosen = NameFilter::new(&link.config.topics, &link.config.topics_exclude);
+    let names =
+        metadata.topics.keys().filter(|it| chosen.has(it.as_str()) && !is_cluster_internal(it));
+    let names = names.map(|name| format!("{}{name}", link.config.prefix));
+    inventory.planned =
+        names.filter(|it| image.topic(&TopicName::new(it.as_str())).is_none()).collect();
     (inventory, listed)
 }
 

@@ -1,9 +1,10 @@
 //! Syncs the committed offsets of a classic, consumer or streams group.
 
-use super::eligible_mirrors::MirrorOrigin;
-use super::offset_bounds::{mirror_ends, takeover_offset};
+use super::eligible_mirrors::{Mirror, MirrorOrigin};
+use super::offset_bounds::takeover_offset;
 use super::pass_context::{GroupSync, PENDING, Pass, source_problem, write_problem};
 use super::plan::{Owner, Position, plan};
+use crate::links::mirror_ends::mirror_ends;
 use keld_client::{ApiError, GroupOffset};
 use keld_coordinator::{GroupShard, OffsetOrigin, Reply, StoredOffset};
 use keld_links::GroupProblem;
@@ -54,7 +55,7 @@ async fn gather(pass: &Pass<'_>, visit: &GroupSync) -> Result<Inputs, String> {
     let mut partitions: BTreeSet<TopicPartition> = source.keys().cloned().collect();
     for (at, stored) in stored.map_err(write_problem)? {
         let Some(mirror) = pass.mirrors.topics.get(&at.topic) else { continue };
-        let owner = Owner::of(&stored, mirror.marks.epoch_min, mirror.history);
+        let owner = owner(mirror, &at, &stored);
         if owner == Owner::Stale && !source.contains_key(&at) {
             inputs.takeovers.insert(at.clone(), takeover_offset(pass, &at).await);
         }
@@ -65,6 +66,14 @@ async fn gather(pass: &Pass<'_>, visit: &GroupSync) -> Result<Inputs, String> {
     // Read after the source's offsets, so that a mirror without lag never clamps them.
     inputs.ends = mirror_ends(pass.shared, partitions.into_iter().collect()).await;
     Ok(inputs)
+}
+
+fn owner(mirror: &Mirror, at: &TopicPartition, stored: &StoredOffset) -> Owner {
+    match stored.origin {
+        // The leader epoch does not tell this cluster's records from those of a second former mirror.
+        OffsetOrigin::Unmarked if mirror.truncated_at(at.partition).is_some() => Owner::Stale,
+        _ => Owner::of(stored, mirror.marks.epoch_min, mirror.history),
+    }
 }
 
 /// Decides which offsets to store for a group, and returns them with any problem to report. Runs
@@ -83,7 +92,6 @@ fn decide(
     let mut positions = BTreeMap::new();
     for at in stored.keys().chain(sources).collect::<BTreeSet<_>>() {
         let Some(mirror) = pass.mirrors.unchanged(pass.shared, &at.topic) else { continue };
-        let owner = |stored| Owner::of(stored, mirror.marks.epoch_min, mirror.history);
         let takeover = inputs.takeovers.get(at).cloned().unwrap_or(Ok(None));
         let source = match (at_source(at), &takeover) {
             _ if mirror.history == MirrorOrigin::Pending => Err(format!("{}: {PENDING}", at.topic)),
@@ -95,7 +103,11 @@ fn decide(
             (None, Ok(_)) => inputs.source.as_ref().map(|_| None).map_err(String::clone),
         };
         let position = Position {
-            here: stored.get(at).map(|stored| (stored.offset, owner(stored))),
+            here: stored.get(at).map(|stored| (stored.offset, owner(mirror, at, stored))),
+            last_copied: stored.get(at).and_then(|stored| match stored.origin {
+                OffsetOrigin::OnMirror(_, copied) => Some(copied).filter(|it| *it != Offset::NONE),
+                OffsetOrigin::Unmarked | OffsetOrigin::Copied => None,
+            }),
             source,
             end: inputs.ends.get(at).copied(),
             takeover: takeover.ok().flatten(),
@@ -107,9 +119,13 @@ fn decide(
     if pass.link.stop.is_cancelled() {
         return (BTreeMap::new(), Some("the link was changed during the sync".to_owned().into()));
     }
+    if pass.link.cut().is_some_and(|it| it.is_final) {
+        return (BTreeMap::new(), Some("a failover has begun".to_owned().into()));
+    }
     let plan = plan(&positions);
     let unread = inputs.source.as_ref().err().filter(|_| positions.is_empty());
-    let problem = plan.problem.or(unread.cloned().map(GroupProblem::from));
+    let problem =
+        plan.problem.or(unread.cloned().map(GroupProblem::from)).or(pass.relevant(plan.loss));
 
     // An unchanged offset is rewritten long before it would expire here.
     let refresh_ms =
@@ -118,12 +134,15 @@ fn decide(
         // The epoch of another offset says nothing about a clamped one.
         let found = at_source(&at).and_then(|found| found.as_ref().ok());
         let exact = found.filter(|found| found.offset == offset);
+        // A lowered offset stays stale, because a log can be truncated in several steps.
+        let here = positions.get(&at).and_then(|position| position.here);
+        let is_lowered = found.is_none() && here.is_some_and(|(_, owner)| owner == Owner::Stale);
         let copy = StoredOffset {
             offset,
             leader_epoch: exact.map_or(LeaderEpoch::NONE, |found| found.leader_epoch),
             metadata: found.map_or("", |found| found.metadata.as_str()).into(),
             commit_timestamp_ms: now_ms,
-            origin: OffsetOrigin::Copied,
+            origin: if is_lowered { OffsetOrigin::Unmarked } else { OffsetOrigin::Copied },
         };
         let is_stored = stored.get(&at).is_some_and(|stored| {
             now_ms.saturating_sub(stored.commit_timestamp_ms) < refresh_ms

@@ -4,10 +4,13 @@
 use crate::controller_client::OFFSETS_TOPIC;
 use crate::links::broker_handles::{Shared, marks_of};
 use crate::links::link::Link;
+use crate::links::recorded_losses;
 use crate::links::source_cluster_requests::Source;
 use keld_client::{ClusterMetadata, TopicMetadata};
-use keld_links::{MirrorOptions, epoch_above, has_epochs_of_mirrors};
-use keld_types::{ErrorCode, LeaderEpoch, TopicId, TopicName, TopicPartition};
+use keld_links::{MirrorLoss, MirrorOptions, epoch_above, has_epochs_of_mirrors};
+use keld_types::{
+    ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName, TopicPartition,
+};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -41,6 +44,18 @@ pub(super) struct Mirror {
     pub(super) history: MirrorOrigin,
     /// The source cluster's metadata for the topic at the start of this offset sync.
     pub(super) source: TopicMetadata,
+    losses: Vec<MirrorLoss>,
+}
+
+impl Mirror {
+    /// The lowest offset at which the leader of a partition has recorded a truncation.
+    pub(super) fn truncated_at(&self, index: PartitionIndex) -> Option<Offset> {
+        let offsets = self.losses.iter().filter_map(|loss| match *loss {
+            MirrorLoss::Truncated { partition, from } if partition == index.get() => Some(from),
+            _ => None,
+        });
+        offsets.min().map(Offset::new)
+    }
 }
 
 /// The mirror topics of a cluster link, by their names in this cluster.
@@ -94,7 +109,8 @@ impl Mirrors {
                 let epochs = source.partitions.iter().map(|partition| partition.leader_epoch);
                 let source_epoch = epochs.max().unwrap_or(LeaderEpoch::NONE);
                 let history = history(marks.epoch_min, source_epoch, &cluster);
-                topics.insert(name, Mirror { id: here.id, marks, history, source: source.clone() });
+                let (source, losses) = (source.clone(), recorded_losses::of_topic(&image, &name));
+                topics.insert(name, Mirror { id: here.id, marks, history, source, losses });
             }
         }
         Ok((Self { prefix: prefix.to_owned(), topics }, metadata))

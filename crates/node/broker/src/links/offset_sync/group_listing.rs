@@ -33,6 +33,8 @@ pub(super) struct Listing {
     /// The reason why the list of the source cluster's groups may be incomplete. `None` if it is
     /// complete.
     pub(super) gap: Option<String>,
+    /// Whether the source lists only the groups that the link's user may describe.
+    pub(super) is_filtered: bool,
 }
 
 /// The groups that one broker of the source cluster listed, and the partitions of
@@ -48,7 +50,31 @@ pub(super) async fn list(
     let answers = join_all(brokers.clone().map(|id| list_broker(source.client(), id))).await;
     let sources = mirrors.topics.values().flat_map(|mirror| &mirror.source.partitions);
     let replicas = sources.flat_map(|partition| partition.replicas.iter().copied()).collect();
-    combine(metadata, &replicas, brokers.zip(answers).collect())
+    let answers: BTreeMap<_, _> = brokers.zip(answers).collect();
+    let responsive = answers.iter().find(|(_, answer)| answer.is_ok()).map(|(id, _)| *id);
+    let mut listing = combine(metadata, &replicas, answers);
+    if let Some(broker) = responsive {
+        match may_describe_cluster(source.client(), broker).await {
+            Ok(is_allowed) => listing.is_filtered = !is_allowed,
+            Err(reason) => listing.gap = listing.gap.or(Some(reason)),
+        }
+    }
+    listing
+}
+
+/// Whether the link's user has DESCRIBE on the source cluster, with which ListGroups hides no group.
+async fn may_describe_cluster(client: &Client, broker: BrokerId) -> Result<bool, String> {
+    /// The last version of Metadata that has the cluster's authorized operations.
+    const VERSION: i16 = 10;
+    const DESCRIBE: i32 = 1 << 8;
+    let request = MetadataRequest {
+        topics: Some(Vec::new()),
+        include_cluster_authorized_operations: true,
+        ..MetadataRequest::default()
+    };
+    let response = client.call_broker(broker, request, VERSION, client.config().request_timeout);
+    let response = response.await.map_err(|error| error.to_string())?;
+    Ok(response.cluster_authorized_operations & DESCRIBE != 0)
 }
 
 /// Merges the group lists of the source cluster's brokers and checks that the result is complete.
@@ -93,7 +119,7 @@ fn combine(
         }
         None => Some(format!("the source has no metadata for topic {name}")),
     };
-    Listing { groups, gap }
+    Listing { groups, gap, is_filtered: false }
 }
 
 /// Classifies a group by how it stores its position. Returns `None` for the groups of Connect

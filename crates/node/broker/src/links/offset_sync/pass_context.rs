@@ -7,6 +7,7 @@ use crate::links::broker_handles::Shared;
 use crate::links::link::Link;
 use crate::links::source_cluster_requests::Source;
 use keld_client::ClientError;
+use keld_links::GroupProblem;
 use keld_types::{ErrorCode, GroupId};
 
 /// The message that a cluster link reports for a group whose offsets it cannot sync yet, because
@@ -20,6 +21,14 @@ pub(super) struct Pass<'a> {
     pub(super) link: &'a Link,
     pub(super) source: &'a Source,
     pub(super) mirrors: Mirrors,
+}
+
+impl Pass<'_> {
+    /// Drops the `loss` of a moved group if the link has a prefix, because each cluster then has
+    /// its own groups.
+    pub(super) fn relevant(&self, loss: Option<GroupProblem>) -> Option<GroupProblem> {
+        loss.filter(|_| self.link.config.prefix.is_empty())
+    }
 }
 
 /// A group whose offsets a cluster link's offset sync examines.

@@ -38,8 +38,8 @@ impl Owner {
     ) -> Self {
         match (stored.origin, history) {
             (OffsetOrigin::Copied, _) => Self::Link,
-            (OffsetOrigin::OnMirror(epoch), _) if epoch == mirror_epoch => Self::Client,
-            (OffsetOrigin::OnMirror(_), _)
+            (OffsetOrigin::OnMirror(epoch, _), _) if epoch == mirror_epoch => Self::Client,
+            (OffsetOrigin::OnMirror(..), _)
             | (OffsetOrigin::Unmarked, MirrorOrigin::AlwaysMirror) => Self::Unknown,
             // The group has read records that the source wrote after the failover.
             (OffsetOrigin::Unmarked, MirrorOrigin::Reversed { takeover })
@@ -57,6 +57,8 @@ impl Owner {
 #[derive(Clone, Debug)]
 pub(super) struct Position {
     pub(super) here: Option<(Offset, Owner)>,
+    /// The last offset that the link had copied before a client committed here.
+    pub(super) last_copied: Option<Offset>,
     /// The group's offset in the source cluster, if it has one. `Err` says why it could not be
     /// read.
     pub(super) source: Result<Option<Offset>, String>,
@@ -78,12 +80,34 @@ pub(super) struct Plan {
     /// The problem to report if the group's offsets will differ from the source cluster's: the
     /// first reason found, and all affected topics.
     pub(super) problem: Option<GroupProblem>,
+    /// The loss to report if the group has moved, but has since committed at the source.
+    pub(super) loss: Option<GroupProblem>,
 }
 
 pub(super) fn plan(positions: &BTreeMap<TopicPartition, Position>) -> Plan {
     let has_moved = has_moved(positions);
     let mut plan = Plan::default();
-    for (at, position) in positions.iter().filter(|(_, position)| !position.is_active) {
+    for (at, position) in positions {
+        if let Some((here, source)) = uncopied_commit(position).filter(|_| has_moved) {
+            let message = format!(
+                "it has committed here, so its later commits at the source are not copied ({at}: \
+                 {source} there, {here} here); delete the group in the cluster whose offsets are wrong"
+            );
+            let loss = GroupProblem { is_loss: true, ..message.into() };
+            plan.loss.get_or_insert(loss).topics.insert(at.topic.to_string());
+        }
+        if position.is_active {
+            // Members can outlast a restart. Once they are gone, the offset would repeat or skip records.
+            if let (Some((here, Owner::Stale)), Ok(source)) = (position.here, &position.source)
+                && source.map_or(position.takeover.is_some_and(|it| here > it), |it| here != it)
+            {
+                let problem = format!(
+                    "it has members here, and its offset on {at} is from before the failback"
+                );
+                plan.problem.get_or_insert(problem.into()).topics.insert(at.topic.to_string());
+            }
+            continue;
+        }
         let here = position.here.filter(|_| !InjectedBug::LinkOverwritesOffsets.is_injected());
         if has_moved && here.is_some_and(|(_, owner)| owner != Owner::Stale) {
             continue;
@@ -97,6 +121,19 @@ pub(super) fn plan(positions: &BTreeMap<TopicPartition, Position>) -> Plan {
         }
     }
     plan
+}
+
+/// The offsets here and at the source, if the source has a commit that the link has not copied.
+fn uncopied_commit(position: &Position) -> Option<(Offset, Offset)> {
+    let (here, owner) = position.here?;
+    let source = (*position.source.as_ref().ok()?)?;
+    let is_later = match (owner, position.last_copied) {
+        (Owner::Stale, _) => false,
+        (Owner::Link, _) => true,
+        (_, Some(copied)) => source != copied,
+        (_, None) => source > here,
+    };
+    (is_later && source != here).then_some((here, source))
 }
 
 /// Whether the group has moved to this cluster, meaning that its clients have committed offsets on
@@ -153,6 +190,7 @@ mod tests {
     fn position(here: Option<(i64, Owner)>, source: Option<i64>) -> Position {
         Position {
             here: here.map(|(offset, owner)| (Offset::new(offset), owner)),
+            last_copied: None,
             source: Ok(source.map(Offset::new)),
             end: Some(Offset::new(100)),
             takeover: None,
@@ -168,6 +206,14 @@ mod tests {
         let plan = plan(&positions);
         let targets = positions.keys().map(|at| plan.targets.get(at).map(|offset| offset.get()));
         (targets.collect(), plan.problem.is_some())
+    }
+
+    #[test]
+    fn an_active_group_with_an_offset_from_before_a_failback_is_reported() {
+        let active = |here| Position { is_active: true, ..position(Some(here), Some(60)) };
+        assert_eq!(outcome([active((50, Owner::Stale))]), (vec![None], true));
+        assert_eq!(outcome([active((60, Owner::Stale))]), (vec![None], false));
+        assert_eq!(outcome([active((50, Owner::Client))]), (vec![None], false));
     }
 
     #[test]
@@ -238,8 +284,14 @@ mod tests {
         assert_eq!(owner(OffsetOrigin::Unmarked, 3, MirrorOrigin::Resumed), Owner::Stale);
         assert_eq!(owner(OffsetOrigin::Unmarked, 3, reversed), Owner::Stale);
         assert_eq!(owner(OffsetOrigin::Unmarked, 1_000_003, reversed), Owner::Unknown);
-        assert_eq!(owner(OffsetOrigin::OnMirror(epoch(2_000_000)), 3, reversed), Owner::Client);
-        assert_eq!(owner(OffsetOrigin::OnMirror(epoch(5)), 3, reversed), Owner::Unknown);
+        assert_eq!(
+            owner(OffsetOrigin::OnMirror(epoch(2_000_000), Offset::NONE), 3, reversed),
+            Owner::Client
+        );
+        assert_eq!(
+            owner(OffsetOrigin::OnMirror(epoch(5), Offset::NONE), 3, reversed),
+            Owner::Unknown
+        );
     }
 
     #[cfg(debug_assertions)]

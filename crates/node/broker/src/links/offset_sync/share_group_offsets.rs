@@ -8,10 +8,11 @@
 //! write never moves backwards, and is fenced if a consumer has fetched meanwhile.
 
 use super::eligible_mirrors::{Mirror, MirrorOrigin};
-use super::offset_bounds::{mirror_ends, takeover_offset};
+use super::offset_bounds::takeover_offset;
 use super::pass_context::{GroupSync, PENDING, Pass, source_problem, write_problem};
 use super::plan::{Owner, Position, plan};
 use crate::coordinators::share_state::StateApi;
+use crate::links::mirror_ends::mirror_ends;
 use keld_client::ApiError;
 use keld_coordinator::{Reply, ShareStateResult, Step};
 use keld_links::GroupProblem;
@@ -85,7 +86,7 @@ pub(super) async fn sync(pass: &Pass<'_>, visit: &GroupSync) -> Result<(), Group
     let advanced = advance(pass, group, &advances, &states).await;
     let initialized = initialize(pass, group, group_epoch, &resets).await;
     advanced.and(initialized).map_err(write_problem)?;
-    problem.map_or(Ok(()), Err)
+    problem.or(pass.relevant(plan.loss)).map_or(Ok(()), Err)
 }
 
 async fn source_offsets(pass: &Pass<'_>, visit: &GroupSync) -> Result<SourceOffsets, String> {
@@ -177,7 +178,10 @@ async fn positions(
             }
         }
         let end = ends.get(&at).copied();
-        positions.insert(at, Position { here, source: start, end, takeover, is_active: false });
+        positions.insert(
+            at,
+            Position { here, last_copied: None, source: start, end, takeover, is_active: false },
+        );
     }
     positions
 }

@@ -6,8 +6,8 @@ use crate::network::request_context::RequestContext;
 use keld_catalog::CatalogQuery;
 use keld_diagnostics::StorageTask;
 use keld_node_requests::{
-    AcquireLease, CountCopies, CountGroups, DescribeDeliveries, NodeRequest, QueryCatalog,
-    QueryErasure, ReleaseLease, RestoreDeliveries, StartTask,
+    AcquireLease, ApplyCut, CountCopies, CountGroups, CutStep, DescribeDeliveries, NodeRequest,
+    QueryCatalog, QueryErasure, ReleaseLease, RestoreDeliveries, StartTask,
 };
 use keld_security::acl::{AclOperation, CLUSTER_NAME, ResourceType};
 use keld_types::{BrokerId, ErrorCode};
@@ -25,6 +25,8 @@ enum Acl<'a> {
     Consume { group: &'a str, topic: &'a str },
     /// `DESCRIBE` on the group.
     Group(&'a str),
+    /// The permission to mirror the pipes, which reveals more than the offsets of all topics and groups.
+    AllPipes,
     /// This operation on each of the topics.
     Topics(Vec<&'a str>, &'static [AclOperation]),
 }
@@ -64,6 +66,16 @@ fn policy(request: &NodeRequest) -> (Acl<'_>, Option<String>) {
         | NodeRequest::RelayControllerOptions(_)
         | NodeRequest::RelayControllerCertificates(_)
         | NodeRequest::ListCertificates(_) => (READ_NODE, None),
+        NodeRequest::DrillPipes(_)
+        | NodeRequest::ReadSourceOffsets(_)
+        | NodeRequest::ReadSourceCommits(_) => (Acl::AllPipes, None),
+        NodeRequest::ApplyCut(ApplyCut { link, step }) => match step {
+            CutStep::Preview => (READ_NODE, None),
+            CutStep::Truncate => {
+                (ALTER_NODE, Some(format!("truncation at the cut of link {link}")))
+            }
+            CutStep::MoveGroups => (ALTER_NODE, None),
+        },
         NodeRequest::CountGroupTopics(call) => (Acl::Group(&call.group), None),
         NodeRequest::FindUnread(call) => {
             let topics = call.queries.iter().map(|query| query.topic.as_str());
@@ -181,6 +193,14 @@ fn check(context: &RequestContext, acl: &Acl<'_>) -> Result<(), (ErrorCode, Stri
         }
         Acl::Topics(ref topics, operations) => {
             return topics.iter().try_for_each(|it| check(context, &Acl::Topic(it, operations)));
+        }
+        Acl::AllPipes => {
+            if context.access.as_ref().is_none_or(|it| it.sees_all_pipes(context.host())) {
+                return Ok(());
+            }
+            let grant = keld_definitions::pipe_grants::DEFINITIONS;
+            let message = format!("the request requires the READ permission on {grant}");
+            return Err((ErrorCode::TOPIC_AUTHORIZATION_FAILED, message));
         }
         Acl::Group(group) => {
             if context.authorize(AclOperation::Describe, ResourceType::Group, group) {

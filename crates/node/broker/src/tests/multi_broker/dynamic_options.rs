@@ -254,6 +254,7 @@ const TESTED_ELSEWHERE: &[(Scope, &str, &str)] = &[
     (Scope::Broker, "keld.shutdown.state.queue", "../../../tests/python/operations/chart_rollouts.py"),
     (Scope::Broker, "keld.users.state.deleted", "../../tools/sql/tests/it/view_owners.rs"),
     (Scope::Topic, "keld.leader.rack", "../controller/scenarios/49-leader-rack.txt"),
+    (Scope::Topic, "keld.mirror.losses", "../../keld/tests/it/link_losses.rs"),
     (Scope::Topic, "keld.remote.origin", "../../testing/testkit/tests/it/tiering/restore.rs"),
     (Scope::Topic, "unclean.leader.election.enable", "../controller/scenarios/20-unclean-election-turned-on.txt"),
     (Scope::Link, "pipes", "../../testing/testkit/tests/it/pipes/link_failover.rs"),

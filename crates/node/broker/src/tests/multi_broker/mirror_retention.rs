@@ -72,3 +72,23 @@ fn a_mirror_takes_no_default_that_only_one_source_broker_has() {
         settings(&target, "late.t").unwrap() == ["5000", "compact"]
     });
 }
+
+#[test]
+fn a_mirror_does_not_compact_with_delays_that_only_one_source_broker_has_reported() {
+    let mut cluster = Cluster::with(2, |_| Vec::new());
+    cluster.create(1, &[&[1, 2]]);
+    let compacted =
+        alter(ConfigResourceType::Topic.id(), "t", &[("cleanup.policy", Some("compact"))]);
+    assert_eq!(cluster.ask(1, compacted, 1).responses[0].error_code, ErrorCode::NONE);
+    let (_process, target) = start_target(&mut cluster);
+    let disk = cluster.stop(2);
+    cluster.run_for(10_000);
+    create_link(&cluster, &target, "west");
+    cluster.run_for(10_000);
+    assert_eq!(settings(&target, "west.t").unwrap()[1], "");
+
+    cluster.start(2, disk);
+    cluster.wait("it compacts once both brokers respond", |_| {
+        settings(&target, "west.t").unwrap()[1] == "compact"
+    });
+}

@@ -105,6 +105,13 @@ async fn serve(
             let topic = TopicName::new(call.topic.as_str());
             body(&call, links.compare_with_source(&call.link, &topic).await)
         }
+        NodeRequest::ReadSourceOffsets(call) => body(&call, links.source_offsets()),
+        NodeRequest::ReadSourceCommits(call) => body(&call, links.source_commits(&call).await),
+        NodeRequest::ApplyCut(call) => body(&call, links.apply_cut(&call).await),
+        NodeRequest::DrillPipes(call) => match node_context.pipe_worker.get() {
+            Some(worker) => body(&call, worker.drill(call.source.clone()).await),
+            None => body(&call, Ok([].into())),
+        },
         NodeRequest::DigestLog(call) if call.from < 0 || call.each <= 0 => {
             Err(invalid("`from` must not be negative, and `each` must be positive".to_owned()))
         }

@@ -328,7 +328,11 @@ impl Operator {
             if status.as_ref().is_ok_and(|status| status.state == LinkState::Paused) {
                 self.set_link(mirror, &[("paused", "false")]).await?;
             }
+            let losses = status.as_ref().map(|it| it.losses.clone()).unwrap_or_default();
             match status.map(|status| promotion.observe(&status, asked, self.oracle.now())) {
+                Ok(blockers) if blockers.is_empty() && !losses.is_empty() => {
+                    return Err(format!("promote reports a false loss: {losses:?}"));
+                }
                 Ok(blockers) if blockers.is_empty() => return self.make_writable(mirror).await,
                 waiting if asked >= deadline => {
                     return Err(format!("promote waits for {waiting:?}"));
