@@ -82,6 +82,7 @@ Work with a Keld or Apache Kafka cluster:
   link         mirror another cluster, promote, fail over and fail back
   restore      restore topics or a cluster from the object store
   pipe         manage pipes: built-in source and sink connectors
+  replay       correct a time range in the output of a pipe or stream
   cert         generate certificates for testing TLS
   log          inspect a partition's log files
   bench        benchmark a cluster, or compare two

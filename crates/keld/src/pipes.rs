@@ -4,16 +4,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use keld_broker::Node;
+use keld_broker::{Node, PipeWorkerHandle};
 use keld_connect::{
-    AllowedDirectories, ConnectServerInfo, PipeWorker, SecretSources, WorkerContext, routes,
+    AllowedDirectories, ConnectServerInfo, PipeAuthorizer, PipeWorker, SecretSources,
+    WorkerContext, routes,
 };
-use keld_env::Env;
+use keld_env::{BoxFuture, Env};
 use keld_http::Site;
 use keld_http::access::{Endpoint, HttpSecurity};
 use keld_metrics::MetricFamily;
+use keld_ops::links::{DrilledPipes, drill_on_node};
 use keld_pipes::TOPIC;
 use keld_types::TopicName;
+use tokio::sync::oneshot;
 
 use crate::internal_client::own_client;
 
@@ -24,6 +27,25 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The worker that runs pipes (built-in connectors) on this node, if it runs any.
 #[derive(Clone, Debug)]
 pub(crate) struct NodePipes(Option<(PipeWorker, WorkerContext)>);
+
+#[derive(Debug)]
+struct Driller {
+    context: WorkerContext,
+    authorizer: Arc<dyn PipeAuthorizer>,
+}
+
+impl PipeWorkerHandle for Driller {
+    fn drill(&self, source: String) -> BoxFuture<DrilledPipes> {
+        let (context, authorizer) = (self.context.clone(), Arc::clone(&self.authorizer));
+        let (sender, receiver) = oneshot::channel();
+        // Parsing definitions and opening destinations must not delay the broker's requests.
+        let task = async move {
+            sender.send(drill_on_node(&context, &authorizer, &source).await).ok();
+        };
+        self.context.env.spawn.spawn("drill pipes", Box::pin(task));
+        Box::pin(async move { receiver.await.unwrap_or_else(|_| Err("it is stopping".to_owned())) })
+    }
+}
 
 /// Starts running the cluster's pipes (built-in connectors) on this node, if `keld.pipes.enable` is
 /// set.
@@ -44,6 +66,7 @@ pub(crate) fn start(node: &Arc<Node>, env: &Env, security: &HttpSecurity) -> Nod
         http_security: Some(security.clone()),
     };
     let authorizer = crate::pipe_authorizer::of(node);
+    node.set_pipe_worker(Driller { context: context.clone(), authorizer: Arc::clone(&authorizer) });
     let (node, clock) = (Arc::downgrade(node), Arc::clone(&env.clock));
     // This polls the local metadata image, so it costs almost nothing.
     let topic_exists = async move {

@@ -8,7 +8,9 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use keld_config::{Encoding, parse_encoding};
+use keld_pipes::replay::RowIdentity;
 use keld_pipes::{Item, Kind, LevelScale, Options, Pipe, Setting, SettingType, TableStatuses};
+use keld_tables::RecordPositions;
 use keld_types::{Offset, TopicName, TopicPartition};
 
 use crate::input_tables::InputTables;
@@ -18,6 +20,7 @@ use crate::schema_decoding::Decoding;
 use crate::sink_positions::TopicOrigins;
 use crate::source_writer::SourceWriter;
 use crate::status::StatusReporter;
+use crate::term_fence::TermFence;
 use crate::worker_context::WorkerContext;
 
 /// The implementation of one type of pipe source, such as `http` or `file`.
@@ -65,6 +68,7 @@ pub(crate) struct SourceContext {
     /// Writes the source's events to topics, each with the delivery guarantees of its event class.
     pub(crate) writer: Arc<SourceWriter>,
     pub(crate) report: Arc<StatusReporter>,
+    pub(crate) fence: TermFence,
 }
 
 impl SourceContext {
@@ -162,6 +166,24 @@ pub(crate) trait Sink: Send {
         _topic: &'a TopicName,
     ) -> BoxFuture<'a, Result<Option<Vec<String>>, PipeError>> {
         Box::pin(std::future::ready(Ok(None)))
+    }
+
+    /// How a replay finds what the sink has written for a record of `topic`.
+    fn row_identity<'a>(
+        &'a mut self,
+        _topic: &'a TopicName,
+    ) -> BoxFuture<'a, Result<RowIdentity, PipeError>> {
+        Box::pin(std::future::ready(Ok(RowIdentity::Unremovable)))
+    }
+
+    /// Deletes the rows that the sink has written for `records` of `topic`, if it knows rows by their
+    /// position. A tombstone deletes the others.
+    fn remove_records<'a>(
+        &'a mut self,
+        _topic: &'a TopicName,
+        _records: RecordPositions,
+    ) -> BoxFuture<'a, Result<(), PipeError>> {
+        Box::pin(std::future::ready(Ok(())))
     }
 
     /// Compares the destination with what the sink has written. Called about once per second.

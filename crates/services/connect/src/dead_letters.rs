@@ -3,6 +3,7 @@
 //!
 //! A dead letter has the whole original record, or the pipe stops.
 
+pub(crate) mod pending_changes;
 mod sealing;
 
 use std::collections::BTreeMap;
@@ -11,7 +12,10 @@ use std::time::Duration;
 
 use keld_client::{Client, ProducerRecord};
 use keld_env::Monotonic;
-use keld_pipes::{Change, Item, OriginalForm, OriginalRecord, Payload, Pipe, PipeDirection};
+use keld_pipes::change_event::ORDER;
+use keld_pipes::{
+    Change, Item, OriginalForm, OriginalRecord, Payload, Pipe, PipeDirection, RecordKind,
+};
 use keld_record::{Header, Record};
 use keld_types::{PartitionIndex, TopicName, TopicPartition};
 use tokio::sync::{Mutex, OnceCell};
@@ -32,6 +36,9 @@ const PREFIX: &str = "__connect.errors.";
 
 /// The header with the reason.
 pub(crate) const REASON: &str = "__connect.errors.exception.message";
+
+/// The header of a dead letter that stands for a change of a table, which its destination now lacks.
+pub(crate) const IS_CHANGE: &str = "__connect.errors.keld.change";
 
 /// The header with the encrypted original record.
 const ORIGINAL: &str = "__keld.original";
@@ -58,8 +65,11 @@ pub struct LetterOrigin<'a> {
     /// The input topic, or the output topic of a source, or empty.
     pub topic: &'a str,
     /// The partition and the offset of a consumed record.
-    pub(crate) position: Option<(i32, i64)>,
-    pub(crate) timestamp_ms: Option<i64>,
+    pub position: Option<(i32, i64)>,
+    /// The timestamp of that record.
+    pub timestamp_ms: Option<i64>,
+    /// Whether the pipe's destination has rejected it, and not a transform.
+    pub is_rejected_by_sink: bool,
 }
 
 /// Builds and opens the dead letters of one pipe.
@@ -126,8 +136,13 @@ impl DeadLetter {
 impl<'a> LetterOrigin<'a> {
     /// Returns `None` unless a pipe has written `letter`.
     pub fn of(letter: &'a Record) -> Option<Self> {
+        Self::of_headers(&letter.headers)
+    }
+
+    /// Like [`Self::of`], for the `headers` of a dead letter.
+    pub fn of_headers(headers: &'a [Header]) -> Option<Self> {
         let text = |name: &str| {
-            str::from_utf8(Header::last_value(&letter.headers, &format!("{PREFIX}{name}"))?).ok()
+            str::from_utf8(Header::last_value(headers, &format!("{PREFIX}{name}"))?).ok()
         };
         // Kafka Connect has the name of a Java class here.
         text("class.name").filter(|kind| !kind.contains('.'))?;
@@ -137,6 +152,7 @@ impl<'a> LetterOrigin<'a> {
             topic: text("topic").unwrap_or_default(),
             position: position(),
             timestamp_ms: text("timestamp").and_then(|it| it.parse().ok()),
+            is_rejected_by_sink: text("stage") == Some("sink"),
         })
     }
 }
@@ -170,7 +186,13 @@ impl DeadLetters {
         }
 
         let original = input.as_ref().map(OriginalRecord::of);
-        let record = self.sealed(letter, original, bytes_max).await?;
+        let is_change = letter.item.kind.is_change_event()
+            || input.is_some_and(|it| {
+                it.header(ORDER.as_bytes()).is_some()
+                    || RecordKind::of(&it, false).is_change_event()
+            });
+        let mut record = self.sealed(letter, original, bytes_max).await?;
+        record.headers.extend(is_change.then(|| Header::new(IS_CHANGE, "true")));
         self.check_size(record, bytes_max, &skip)
     }
 

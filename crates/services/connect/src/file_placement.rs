@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use keld_client::Admin;
 use keld_pipes::FileActivity;
+use keld_pipes::Options;
 use keld_transport::timer;
 use keld_types::GroupId;
 use serde::Deserialize as _;
@@ -28,6 +29,7 @@ use crate::pipe_error::PipeError;
 use crate::pipe_offsets::store;
 use crate::pipe_transactions::PipeTransactions;
 use crate::source_offsets::{PositionReader, TOPIC, to_value};
+use crate::worker_context::WorkerContext;
 use crate::worker_context::{AllowedDirectories, DirectoryGuard};
 
 /// The name of the stored [`Claims`] among the pipe's positions.
@@ -148,6 +150,28 @@ async fn read(
     job.report.follows(FileActivity::default());
     job.end.cancelled().await;
     None
+}
+
+/// Fails unless this node may read a directory of the `file` source with these `options`.
+pub(crate) async fn check_directories(
+    worker: &WorkerContext,
+    options: &Options,
+) -> Result<(), PipeError> {
+    let patterns: Vec<String> = options.list("paths").map(str::to_owned).collect();
+    let allowed = worker.folders.clone();
+    let check = move || {
+        let found = directories::find(&patterns, allowed.entries());
+        let mut existing = found.iter().filter(|it| it.path.is_dir()).peekable();
+        if existing.peek().is_none() {
+            return Err(PipeError::config(format!(
+                "no directory of {} exists within keld.pipes.folders",
+                patterns.join(",")
+            )));
+        }
+        existing.try_for_each(|directory| allowed.check(&directory.path))
+    };
+    let checked = worker.env.block("identify directories", check).await;
+    checked.unwrap_or_else(|| Err(PipeError::unavailable("the node is stopping")))
 }
 
 impl<'a> Placement<'a> {

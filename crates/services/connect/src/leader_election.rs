@@ -15,6 +15,7 @@ use tokio::sync::watch;
 use crate::config_store::make_topic;
 use crate::pipe_context::{GroupWait, LEAVE_TIMEOUT, PipeContext, group_id, join};
 use crate::pipe_error::PipeError;
+use crate::pipe_progress::tagged;
 use crate::sink_positions::Offsets;
 use crate::status::PipeState;
 
@@ -100,7 +101,7 @@ pub(crate) async fn run_as_leader_of<'a>(
             && running.is_some()
             && commits.has_changed().unwrap_or(false)
         {
-            let offsets = commits.borrow_and_update().clone();
+            let offsets = tagged(job, &commits.borrow_and_update());
             if consumer.commit_offsets(&offsets).await.is_err() {
                 commits.mark_changed();
             }

@@ -24,6 +24,8 @@ pub(crate) struct PartitionScan {
     pub(crate) log_start: Offset,
     pub(crate) next: Offset,
     end: Offset,
+    /// The offsets of the last fetch's batches that belong to no transaction.
+    plain: Vec<Range<Offset>>,
 }
 
 impl PartitionScan {
@@ -37,7 +39,19 @@ impl PartitionScan {
         let log_start = log.start().await?;
         let end = log.end().await?.min(Offset::new(offsets.end));
         let next = log_start.max(Offset::new(offsets.start));
-        Ok(Self { client: client.clone(), partition: partition.clone(), log, log_start, next, end })
+        let (client, partition) = (client.clone(), partition.clone());
+        Ok(Self { client, partition, log, log_start, next, end, plain: Vec::new() })
+    }
+
+    /// The number of offsets that it has not read.
+    pub(crate) fn remaining(&self) -> u64 {
+        u64::try_from(self.end.get() - self.next.get()).unwrap_or(0)
+    }
+
+    /// Whether the record at `offset`, of the last fetch, was written outside a transaction.
+    pub(crate) fn is_plain(&self, offset: Offset) -> bool {
+        let index = self.plain.partition_point(|batch| batch.end <= offset);
+        self.plain.get(index).is_some_and(|batch| batch.contains(&offset))
     }
 
     /// The records of the next fetch, which may be none, or `None` at the end.
@@ -62,6 +76,8 @@ impl PartitionScan {
             }
         }
         records.retain(|record| (self.next..self.end).contains(&record.offset));
+        let plain = read.batches.iter().map(|it| it.header()).filter(|it| !it.is_transactional());
+        self.plain = plain.map(|it| it.base_offset..it.next_offset()).collect();
         self.next = read.next.min(self.end);
         Ok(Some(records))
     }

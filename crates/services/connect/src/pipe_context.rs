@@ -1,12 +1,10 @@
 //! The context of a running pipe, and the consumer group through which nodes share it.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use keld_client::{
-    Assignor, Client, ClientError, Consumer, ConsumerConfig, ConsumerRecord, GroupOffset,
-    OffsetReset,
+    Assignor, Client, ClientError, Consumer, ConsumerConfig, ConsumerRecord, OffsetReset,
 };
 use keld_pipes::{Classes, Item, Payload, Pipe, PipeDirection, RedriveRequest};
 use keld_record::{Header, TimestampType};
@@ -106,7 +104,12 @@ impl GroupWait {
 
 /// The pipe's consumer group, `keld-pipe-NAME`.
 pub(crate) fn group_id(pipe: &Pipe) -> GroupId {
-    GroupId::new(format!("keld-pipe-{}", pipe.name))
+    GroupId::new(format!("{}{}", keld_pipes::PIPE_ID_PREFIX, pipe.name))
+}
+
+/// The group whose offsets show which dead letters of `pipe` have been redriven.
+pub(crate) fn redrive_group_id(pipe: &Pipe) -> GroupId {
+    GroupId::new(format!("{}/errors.redrive", group_id(pipe)))
 }
 
 /// Joins the pipe's consumer group, unless `config` names another. The caller commits offsets.
@@ -146,15 +149,6 @@ pub(crate) fn consume(
     };
     let from = from.iter().map(|topic| TopicName::new(topic.as_str()));
     join(&job.worker.client, &job.pipe, from, config)
-}
-
-/// The offsets that the group of `consumer` has committed in `partitions`.
-pub(crate) async fn committed_offsets(
-    consumer: &Consumer,
-    partitions: &[TopicPartition],
-) -> Result<BTreeMap<TopicPartition, GroupOffset>, ClientError> {
-    let committed = consumer.committed(partitions).await?.into_iter();
-    Ok(committed.filter_map(|(partition, commit)| Some((partition, commit.ok()?))).collect())
 }
 
 pub(crate) fn consumed_item(record: ConsumerRecord) -> Item {

@@ -3,30 +3,70 @@
 
 use std::time::Duration;
 
-use keld_client::Admin;
-use keld_pipes::{Change, PipeDirection, Truncation};
+use keld_client::{Admin, ClientError, Consumer, GroupOffset};
+use keld_pipes::{Change, PipeDirection, Truncation, target_hash};
 use keld_transport::timer;
 use keld_types::{ErrorCode, LeaderEpoch, Offset, TopicPartition};
 
 use crate::config_store::PipeStore;
 use crate::pipe_context::{PipeContext, group_id};
 use crate::pipe_error::PipeError;
-use crate::sink_positions::TopicOrigins;
+use crate::sink_positions::{Offsets, TopicOrigins};
+use crate::term_fence::TermFence;
 
 /// How long a pipe with a new target waits for the members of its earlier definition to leave.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(20);
 const LEAVE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
+/// Precedes the hash of the target in the metadata of an offset.
+const TARGET_TAG: &str = "\ntarget ";
+
+/// Returns `offsets` as `job` commits them. Those of `keld pipe run` name their target, because its
+/// user may be unable to store that in `__keld_pipes`.
+pub(crate) fn tagged(job: &PipeContext, offsets: &Offsets) -> Offsets {
+    let mut offsets = offsets.clone();
+    if job.is_standalone {
+        let tag = format!("{TARGET_TAG}{:x}", target_hash(&job.pipe.settings));
+        offsets.values_mut().for_each(|commit| commit.metadata.push_str(&tag));
+    }
+    offsets
+}
+
+/// Reverses [`tagged`] for one offset, and returns the hash of its target.
+pub(crate) fn take_tag(commit: &mut GroupOffset) -> Option<u64> {
+    let tag = commit.metadata.split_off(commit.metadata.rfind(TARGET_TAG)?);
+    u64::from_str_radix(tag.strip_prefix(TARGET_TAG)?, 16).ok()
+}
+
+/// The offsets that the group of `consumer` has committed in `partitions`.
+pub(crate) async fn committed_offsets(
+    consumer: &Consumer,
+    partitions: &[TopicPartition],
+) -> Result<Offsets, ClientError> {
+    let committed = consumer.committed(partitions).await?.into_iter();
+    let mut committed: Offsets =
+        committed.filter_map(|(partition, commit)| Some((partition, commit.ok()?))).collect();
+    for commit in committed.values_mut() {
+        take_tag(commit);
+    }
+    Ok(committed)
+}
+
 /// Reads what the positions of a pipe refer to, after deleting those of another target. The user of
 /// `keld pipe run` need not have access to that.
 pub(crate) async fn load(job: &PipeContext) -> Result<TopicOrigins, PipeError> {
-    if matches!(job.pipe.way, PipeDirection::In { .. }) {
+    let is_source = matches!(job.pipe.way, PipeDirection::In { .. });
+    if is_source && job.pipe.kind().name != "postgres" {
         return Ok(TopicOrigins::default());
     }
     let mut store = PipeStore::without_statuses(&job.worker.client);
     match Box::pin(store.catch_up(Duration::ZERO)).await {
         Err(error) if !error.is_topic_denied() => return Err(error.into()),
         _ => {}
+    }
+    let fence = TermFence::new(job, store.state().term.clone());
+    if is_source {
+        return Ok(TopicOrigins { fence, ..TopicOrigins::default() });
     }
     Box::pin(adopt_target(job, &mut store)).await?;
 
@@ -35,7 +75,7 @@ pub(crate) async fn load(job: &PipeContext) -> Result<TopicOrigins, PipeError> {
     if job.pipe.kind().name == "opensearch" {
         progress.generation = 0;
     }
-    Ok(TopicOrigins { mirrors: store.state().origins.clone(), progress })
+    Ok(TopicOrigins { mirrors: store.state().origins.clone(), progress, fence })
 }
 
 /// The group can be deleted only while it is empty, so a late node cannot delete the offsets that
@@ -75,18 +115,18 @@ async fn adopt_target(job: &PipeContext, store: &mut PipeStore) -> Result<(), Pi
             .map_err(PipeError::unavailable);
     }
 
-    // Only an administrator can store it.
     let change = Change::AdoptStandaloneTarget(name.clone(), job.pipe.settings.clone());
-    match store.note(&change).await {
-        _ if has_other_target(store) => Err(PipeError::config(format!(
-            "pipe {name} has written to another target before: give this pipe another name"
-        ))),
-        Err(error) => {
-            tracing::debug!(pipe = name, %error, "cannot store the pipe's target");
-            Ok(())
-        }
-        Ok(()) => Ok(()),
+    if let Err(error) = store.note(&change).await {
+        tracing::debug!(pipe = name, %error, "cannot store the pipe's target");
     }
+    let committed = admin.list_group_offsets(&group, None).await?;
+    let mut tags = committed.into_values().filter_map(|commit| take_tag(&mut commit.ok()?));
+    if has_other_target(store) || tags.any(|it| it != target_hash(&job.pipe.settings)) {
+        return Err(PipeError::config(format!(
+            "pipe {name} has written to another target before: give this pipe another name"
+        )));
+    }
+    Ok(())
 }
 
 /// Describes that `partition` has other records from `offset` on. `leader_epoch` is that of the

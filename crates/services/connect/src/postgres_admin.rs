@@ -79,22 +79,27 @@ impl PostgresPipe {
     /// Checks the database's configuration and the user's privileges, and changes nothing.
     pub async fn check(&self, env: &Env) -> Result<DatabaseProblems, PostgresAdminError> {
         let config = self.config()?;
-        let check = async {
-            if self.is_mysql {
-                let checked = Box::pin(mysql::preflight::check(env, &config, &self.options)).await;
-                return checked.map_err(PipeError::from);
-            }
-            let Some(topics) = &self.from else {
-                return preflight::check(env, &config, &self.name, &self.options).await;
-            };
-            let warnings = sinks::postgres::check(env, &config, &self.options, topics).await?;
-            Ok(DatabaseProblems { warnings, ..DatabaseProblems::default() })
-        };
+        let check = self.check_with(env, &config);
         let deadline = env.clock.monotonic() + CHECK_TIMEOUT;
         let checked = timer::until(&*env.clock, deadline, Box::pin(check)).await;
         checked
             .unwrap_or_else(|_| Err(no_response(CHECK_TIMEOUT)))
             .map_err(PostgresAdminError::Database)
+    }
+
+    pub(crate) async fn check_with(
+        &self,
+        env: &Env,
+        config: &PgConfig,
+    ) -> Result<DatabaseProblems, PipeError> {
+        if self.is_mysql {
+            return Ok(Box::pin(mysql::preflight::check(env, config, &self.options)).await?);
+        }
+        let Some(topics) = &self.from else {
+            return preflight::check(env, config, &self.name, &self.options).await;
+        };
+        let warnings = sinks::postgres::check(env, config, &self.options, topics).await?;
+        Ok(DatabaseProblems { warnings, ..DatabaseProblems::default() })
     }
 
     /// Returns the source's replication slot, or `None` if the pipe is a sink or never got one.

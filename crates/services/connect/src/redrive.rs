@@ -1,11 +1,13 @@
 //! Processes a pipe's dead letters again when `keld topic redrive` has stored a request
-//! (`docs/design/dead-letters-and-masks.md#redrive`).
+//! (`docs/design/dead-letters-and-masks.md#redrive`). `keld replay` stores its tasks in the same way.
 //!
 //! One node does the work. A pipe that consumes topics does nothing else meanwhile, so that no newer
 //! record is written between the search for one and the write.
 
 mod newer_records;
 mod progress;
+mod replaced_rows;
+mod replay_task;
 mod to_sink;
 mod to_source;
 
@@ -15,6 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use keld_client::{Assignor, Consumer, ConsumerConfig, OffsetReset};
+use keld_pipes::replay::ReplayTask;
 use keld_pipes::{Change, Counts, Item, PipeDirection, RedriveRequest};
 use keld_security::acl::AclOperation;
 use keld_types::TopicName;
@@ -44,7 +47,10 @@ pub(crate) async fn alongside(
     let is_source = matches!(job.pipe.way, PipeDirection::In { .. });
     let mut requests = job.redrive.clone();
     let mut request = requests.borrow_and_update().clone();
-    let is_exclusive = !is_source && request.is_some();
+    let excludes = |request: &Option<RedriveRequest>| {
+        !is_source && request.as_ref().is_some_and(RedriveRequest::is_exclusive)
+    };
+    let is_exclusive = excludes(&request);
     let follow = async {
         loop {
             let work = async {
@@ -57,11 +63,11 @@ pub(crate) async fn alongside(
                 Err(error) = work => return error,
                 Ok(()) = requests.changed() => {}
             }
-            if !is_source {
+            request = requests.borrow_and_update().clone();
+            if is_exclusive || excludes(&request) {
                 job.end.cancel();
                 return std::future::pending().await;
             }
-            request = requests.borrow_and_update().clone();
         }
     };
 
@@ -86,6 +92,11 @@ async fn run(
 
     if store.state().redrives.get(&job.pipe.name) == Some(&request) {
         let worked = Box::pin(work(job, (lookups, origins), &mut member, &mut request)).await;
+        // A newer record must not be written before the corrected ones, so the pipe retries.
+        if worked.is_err() && request.replay.is_some() && request.is_exclusive() {
+            member.close(LEAVE_TIMEOUT).await.ok();
+            return worked;
+        }
         request.error = worked.err().map(|error| job.pipe.redact(&error.to_string()));
         request.is_pending = false;
         tracing::info!(pipe = job.pipe.name, counts = ?request.counts, error = request.error, "redrive ended");
@@ -104,7 +115,16 @@ async fn work(
     member: &mut Consumer,
     request: &mut RedriveRequest,
 ) -> Result<(), PipeError> {
-    job.permissions.check(AclOperation::Read, &request.topic)?;
+    let task = request.replay.clone();
+    match &task {
+        None => job.permissions.check(AclOperation::Read, &request.topic)?,
+        Some(ReplayTask::Inspect(topics)) => {
+            let inspected = replay_task::inspect(job, (lookups, origins), topics);
+            request.identities = Box::pin(inspected).await?;
+            return Ok(());
+        }
+        Some(_) => {}
+    }
     lookups.ready().await;
     let mut progress = Progress::new(job, member, request).await?;
     let PipeDirection::Out { from, .. } = &job.pipe.way else {
@@ -113,7 +133,13 @@ async fn work(
 
     let mut inputs = take_over(job, from).await?;
     job.report.opened();
-    let worked = Box::pin(of_consumed(job, (lookups, origins), &mut inputs, &mut progress)).await;
+    let worked = match &task {
+        None => Box::pin(of_consumed(job, (lookups, origins), &mut inputs, &mut progress)).await,
+        Some(task) => {
+            let consumers = (&mut inputs, &mut progress);
+            Box::pin(replay_task::run(job, (lookups, origins), consumers, task)).await
+        }
+    };
     inputs.close(LEAVE_TIMEOUT).await.ok();
     worked
 }

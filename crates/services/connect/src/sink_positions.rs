@@ -4,10 +4,13 @@
 //! follow that, and every monitoring tool would show them as lag until the next record arrives.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use keld_client::{ConsumerRecord, GroupOffset};
 use keld_pipes::{PipeProgress, TopicOrigin};
 use keld_types::{Offset, TopicId, TopicName, TopicPartition};
+
+use crate::term_fence::TermFence;
 
 pub(crate) type Offsets = BTreeMap<TopicPartition, GroupOffset>;
 
@@ -19,6 +22,11 @@ pub(crate) fn position_note(topic_id: &str, next: i64) -> String {
     format!("{topic_id} {next}")
 }
 
+/// The topic ID with which the ID of a log begins.
+fn topic_part(log_id: &str) -> &str {
+    log_id.split(['+', '.']).next().unwrap_or_default()
+}
+
 /// Names the logs to which the positions of one pipe refer, and relates them to earlier ones.
 ///
 /// A log's ID is that of its topic, followed by `+N` in the pipe's generation N, and by `.N` after
@@ -28,6 +36,7 @@ pub(crate) struct TopicOrigins {
     /// The origins of former mirror topics, by topic.
     pub(crate) mirrors: BTreeMap<String, TopicOrigin>,
     pub(crate) progress: PipeProgress,
+    pub(crate) fence: TermFence,
 }
 
 impl TopicOrigins {
@@ -44,6 +53,14 @@ impl TopicOrigins {
         Some(self.origin(topic, truncated.map(|it| &it.topic_id).or_else(mirrored)?))
     }
 
+    /// The number of the last term in which the record at `offset` can have been written.
+    pub(crate) fn term_of(&self, topic: &str, partition: i32, offset: i64) -> u64 {
+        let index = usize::try_from(partition).unwrap_or(usize::MAX);
+        let mut shared = self.mirrors.get(topic).into_iter().flat_map(|it| it.shared.values());
+        let is_mirrored = shared.any(|ends| ends.get(index).is_some_and(|end| offset < *end));
+        self.fence.term.number.saturating_sub(is_mirrored.into())
+    }
+
     fn origin(&self, topic: &str, topic_id: &str) -> TopicOrigin {
         let in_generation = |id: &str| match self.progress.generation {
             0 => id.to_owned(),
@@ -54,6 +71,7 @@ impl TopicOrigins {
         let mut origin = TopicOrigin {
             id: in_generation(topic_id),
             shared: shared.map(|(id, ends)| (in_generation(id), ends.clone())).collect(),
+            ..TopicOrigin::default()
         };
 
         let truncations = self.progress.truncations.iter().filter(|it| it.topic_id == topic_id);
@@ -76,6 +94,8 @@ pub(crate) struct PartitionIdentity {
     pub(crate) topic_id: String,
     /// The offset up to which the partition equals that of a topic of another cluster, by its ID.
     shared: BTreeMap<String, i64>,
+    /// The first offset of a transaction that the failover has aborted.
+    aborted_from: Option<i64>,
 }
 
 impl PartitionIdentity {
@@ -89,13 +109,37 @@ impl PartitionIdentity {
         let shared = origin.iter().flat_map(|origin| &origin.shared);
         let shared =
             shared.filter_map(|(id, ends)| Some((id.clone(), *ends.get(index)?))).collect();
-        Self { topic_id, shared }
+        let mirror = origins.mirrors.get(partition.topic.as_str());
+        let aborted_from = mirror.and_then(|it| it.aborted_from.get(&partition.partition.get()));
+        Self { topic_id, shared, aborted_from: aborted_from.copied() }
+    }
+
+    /// Converts a [`position_note`] with this topic's ID that was stored before a failback. A sink
+    /// calls this while it claims its destination, because it stores no position before.
+    pub(crate) fn before_failback(&self, note: &str) -> Option<String> {
+        let (id, next) = note.split_once(' ')?;
+        let own = topic_part(&self.topic_id);
+        let is_former =
+            |it: &&String| topic_part(it).strip_suffix(TopicOrigin::FORMER) == Some(own);
+        let former = self.shared.keys().find(is_former)?;
+        let is_related = id == self.topic_id || self.shared.contains_key(id);
+        (is_related && topic_part(id) == own).then(|| format!("{former} {next}"))
+    }
+
+    /// The offsets before the [`position_note`] of another cluster at which this one lacks records.
+    pub(crate) fn surplus(&self, note: &str) -> Option<Range<i64>> {
+        let (id, next) = note.split_once(' ')?;
+        // The logs before a truncation in this cluster have this topic's ID.
+        let end = *self.shared.get(id).filter(|_| topic_part(id) != topic_part(&self.topic_id))?;
+        let first = self.aborted_from.map_or(end, |it| it.min(end));
+        Some(first..next.parse().ok()?).filter(|it| !it.is_empty())
     }
 
     /// The ID of the topic to which the record at `offset` was first written.
     pub(crate) fn first_topic_id(&self, offset: i64) -> &str {
         let earlier = self.shared.iter().filter(|(_, end)| offset < **end);
-        earlier.min_by_key(|(_, end)| **end).map_or(&self.topic_id, |(id, _)| id)
+        let first = earlier.min_by_key(|(_, end)| **end);
+        first.map_or(&self.topic_id, |(id, _)| id.trim_end_matches(TopicOrigin::FORMER))
     }
 
     /// The offset in a [`position_note`], or 0 if it is for an unrelated topic or is none.
@@ -179,6 +223,7 @@ mod tests {
         let partition = TopicPartition::new(TopicName::new("t"), PartitionIndex::new(1));
         let second = TopicOrigin::new("b".into(), "a".into(), vec![0, 7], None);
         let third = TopicOrigin::new("c".into(), "b".into(), vec![0, 9], Some(&second));
+        let third = TopicOrigin { aborted_from: [(1, 8)].into(), ..third };
         let mirrors = [("t".to_owned(), third)].into();
         let origins = TopicOrigins { mirrors, ..TopicOrigins::default() };
 
@@ -186,8 +231,25 @@ mod tests {
         let notes = ["a 5", "a 20", "b 20", "c 20", "x 20", ""];
         assert_eq!(notes.map(|note| identity.position(note)), [5, 7, 9, 20, 0, 0]);
         assert_eq!([6, 7, 9].map(|offset| identity.first_topic_id(offset)), ["a", "b", "c"]);
+        let surplus = ["a 7", "a 8", "b 8", "b 9", "c 20"].map(|note| identity.surplus(note));
+        assert_eq!(surplus, [None, Some(7..8), None, Some(8..9), None]);
         let recreated = PartitionIdentity::new(&partition, "d".into(), &origins);
         assert_eq!(recreated.position("b 5"), 0);
+    }
+
+    #[test]
+    fn a_position_from_before_a_failback_ends_at_that_failover() {
+        let partition = TopicPartition::new(TopicName::new("t"), PartitionIndex::new(0));
+        let standby = TopicOrigin::new("b".into(), "a".into(), vec![80], None);
+        let home = TopicOrigin::new("a".into(), "b".into(), vec![120], Some(&standby));
+        let origins =
+            TopicOrigins { mirrors: [("t".to_owned(), home)].into(), ..Default::default() };
+
+        let identity = PartitionIdentity::new(&partition, "a".into(), &origins);
+        let note = identity.before_failback("a 100").expect("a position of the former log");
+        assert_eq!((identity.position(&note), identity.surplus(&note)), (80, Some(80..100)));
+        assert_eq!(identity.before_failback("b 100"), None);
+        assert_eq!([79, 80, 120].map(|offset| identity.first_topic_id(offset)), ["a", "b", "a"]);
     }
 
     #[test]

@@ -30,9 +30,10 @@ use crate::input_guard::InputGuard;
 use crate::lookup_table_loader::Lookups;
 use crate::output_topics::Topics;
 use crate::pipe_context::{
-    GroupWait, LEAVE_TIMEOUT, PipeContext, committed_offsets, consume, consumed_item, group_id,
+    GroupWait, LEAVE_TIMEOUT, PipeContext, consume, consumed_item, group_id,
 };
 use crate::pipe_error::PipeError;
+use crate::pipe_progress::{committed_offsets, tagged};
 use crate::schema_decoding::RecordDecoder;
 use crate::sink_positions::{Offsets, SinkPositions};
 use crate::status::{PipeState, TableReporter, Wait};
@@ -276,7 +277,7 @@ impl SinkRunner<'_> {
     }
 
     async fn commit_offsets(&mut self, offsets: Offsets) {
-        match self.consumer.commit_offsets(&offsets).await {
+        match self.consumer.commit_offsets(&tagged(self.job, &offsets)).await {
             Ok(()) => self.positions.record_commit(offsets),
             // A later commit supersedes this one, or the records are redelivered after a rebalance.
             Err(error) => {
@@ -406,7 +407,7 @@ impl SinkRunner<'_> {
         {
             let offset = GroupOffset::new(start, metadata);
             let offsets = Offsets::from([(batch.partition.clone(), offset)]);
-            self.consumer.commit_offsets(&offsets).await?;
+            self.consumer.commit_offsets(&tagged(self.job, &offsets)).await?;
             self.positions.record_commit(offsets);
         }
 

@@ -12,7 +12,7 @@ use std::time::Duration;
 use keld_client::{Admin, Client, ClientError, Delivery, Producer, ProducerConfig, ProducerRecord};
 use keld_pipes::{
     Admission, Class, Classes, Counts, Item, MemoryBudget, OriginalRecord, Overload, Pipe,
-    PipeDirection, SamplingDecision, StepRunner,
+    PipeDirection, SamplingDecision, StepRunner, Transform,
 };
 use keld_record::Header;
 use keld_security::acl::AclOperation;
@@ -32,6 +32,7 @@ use crate::output_topics::{
 use crate::pipe_context::PipeContext;
 use crate::pipe_error::PipeError;
 use crate::pipe_owner_acls::OwnerPermissions;
+use crate::postgres::captured_tables::{CapturedTable, note_columns};
 use crate::status::{PipeState, StatusReporter};
 
 /// How long a source's write waits for space in the memory budget, and then again for its records
@@ -286,6 +287,24 @@ impl SourceWriter {
         }
         let outcome = carried.outcome.map_err(|it| (it.stage, it.error.to_string()));
         self.place(classes, (item, input), outcome, tally).await
+    }
+
+    /// Shows a `key` step the changes of `tables` that were written before a restart within their
+    /// transaction. A later change of it must not delete a key that one of them has taken.
+    pub(crate) async fn rehearse(
+        &self,
+        tables: &BTreeMap<String, CapturedTable>,
+        mut items: Vec<Item>,
+    ) -> Result<(), PipeError> {
+        if self.pipe.steps.iter().any(Transform::changes_key) {
+            self.lookups.ready().await;
+            note_columns(&self.pipe, tables, &mut items)?;
+            for item in &mut items {
+                // Any error has had its effect the first time.
+                self.lookups.rehearse(&mut self.steps.lock(), item, false).ok();
+            }
+        }
+        Ok(())
     }
 
     /// Whether [`Self::prepare`] would return a dead-letter record for `item`. It counts nothing.

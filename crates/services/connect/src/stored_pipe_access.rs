@@ -9,7 +9,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use keld_client::Client;
 use keld_env::BoxFuture;
-use keld_pipes::{Change, Login, Owner, OwnerGone, PipeUser, Requester, State, TOPIC};
+use keld_pipes::{
+    Change, Login, Owner, OwnerGone, PIPE_ID_PREFIX, PipeUser, Requester, State, TOPIC,
+};
 use keld_record::Record;
 use keld_security::acl::{AclOperation, Action, ResourceType};
 use keld_transport::timer;
@@ -257,6 +259,10 @@ impl PipeUser for AclUser<'_> {
     fn runs(&self, pipe: &str, worker: &str) -> bool {
         let id = transactional_id(pipe, worker);
         self.has(AclOperation::Write, ResourceType::TransactionalId, id.as_str())
+    }
+
+    fn commits(&self, pipe: &str) -> bool {
+        self.has(AclOperation::Read, ResourceType::Group, &format!("{PIPE_ID_PREFIX}{pipe}"))
     }
 }
 

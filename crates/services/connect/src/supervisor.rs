@@ -201,7 +201,8 @@ async fn carry(
             };
             let writer = Arc::new(SourceWriter::new(job, lookups));
             let PipeContext { worker, pipe, report, .. } = job.clone();
-            let ctx = SourceContext { worker, pipe, options: options.clone(), writer, report };
+            let (options, fence) = (options.clone(), origins.fence.clone());
+            let ctx = SourceContext { worker, pipe, options, writer, report, fence };
             if kind.name == "file" && !job.is_standalone {
                 return Box::pin(file_placement::run(job, source, ctx)).await;
             }

@@ -31,10 +31,10 @@ use crate::input_guard::InputGuard;
 use crate::lookup_table_loader::Lookups;
 use crate::output_topics::Topics;
 use crate::pipe_context::{
-    GroupWait, LEAVE_TIMEOUT, PipeContext, committed_offsets, consume, consumed_item,
-    consumed_record,
+    GroupWait, LEAVE_TIMEOUT, PipeContext, consume, consumed_item, consumed_record,
 };
 use crate::pipe_error::PipeError;
+use crate::pipe_progress::{committed_offsets, tagged};
 use crate::pipe_transactions::{Consumed, PipeTransactions};
 use crate::schema_decoding::{
     Decoding, RecordDecoder, UNTYPED_DECIMALS, has_wrapper, is_untyped_json,
@@ -207,9 +207,8 @@ impl<'a> TopicCopier<'a> {
                 group => group?,
             };
             permissions.check_inputs(pipe)?;
-            let consumed = (offsets, group);
-            self.write(&mut transactions, records, &consumed).await?;
-            committed = consumed.0;
+            self.write(&mut transactions, records, &(tagged(self.job, &offsets), group)).await?;
+            committed = offsets;
             Box::pin(former_keys.delete(&mut transactions)).await?;
         }
     }

@@ -246,11 +246,7 @@ async fn follow(worker: WorkerContext, authorizer: Arc<dyn PipeAuthorizer>, runn
                     let classes = classes.clone();
                     let (report, end) = (Arc::clone(&report), end.clone());
                     let permissions = Arc::clone(&permissions);
-                    let worker = WorkerContext {
-                        env: guarded(&worker.env, &permissions),
-                        folders: worker.folders.granted_to(&permissions),
-                        ..worker
-                    };
+                    let worker = restricted(worker, &permissions);
                     let tables = Arc::default();
                     let job = PipeContext {
                         worker,
@@ -324,6 +320,16 @@ fn on_own_thread(worker: &WorkerContext, pipe: &str) -> WorkerContext {
     }
 }
 
+/// `worker` with only the hosts and directories that `permissions` allow.
+pub(crate) fn restricted(
+    worker: WorkerContext,
+    permissions: &Arc<OwnerPermissions>,
+) -> WorkerContext {
+    let (env, folders) =
+        (guarded(&worker.env, permissions), worker.folders.granted_to(permissions));
+    WorkerContext { env, folders, ..worker }
+}
+
 /// `worker` with connections of its own, whose requests count against the owner's quotas.
 fn of_owner(worker: &WorkerContext, ownership: &Ownership) -> WorkerContext {
     let mut config = worker.client.config().clone();
@@ -355,7 +361,7 @@ fn protect_outputs(
 }
 
 /// The pipes that should run on `node`.
-fn wanted<'a>(state: &'a State, node: &str) -> BTreeMap<&'a String, &'a PipeDefinition> {
+pub(crate) fn wanted<'a>(state: &'a State, node: &str) -> BTreeMap<&'a String, &'a PipeDefinition> {
     let is_for = |declared: &PipeDefinition| {
         let nodes = declared.nodes();
         nodes.is_empty() || nodes.contains(node)

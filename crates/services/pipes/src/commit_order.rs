@@ -3,10 +3,12 @@
 //! A *unit* is one or more whole transactions of the source database, or a part of a snapshot. The
 //! source stores its [`OrderCounter`] with its records, which tells sinks which units are complete.
 
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 pub use crate::change_event::ORDER;
 use crate::change_event::{ChangeEvent, source_lsn};
+use crate::json_text::write_integer;
 use crate::pipe::{Setting, SettingType};
 use crate::pipe_record::Item;
 use crate::postgres::OLD_KEY;
@@ -48,9 +50,14 @@ impl OrderCounter {
     }
 
     fn append(&mut self, items: &mut [Item]) {
+        let mut number = format!("{}.", self.unit).into_bytes();
+        let unit_length = number.len();
         for item in items {
-            let number = format!("{}.{}", self.unit, self.index);
-            item.headers.push((ORDER.into(), Some(number.into())));
+            number.truncate(unit_length);
+            write_integer(&mut number, self.index);
+            // Most events get no other header, and a vector would grow to four.
+            item.headers.reserve_exact(1);
+            item.headers.push((ORDER.into(), Some(Bytes::copy_from_slice(&number))));
             self.index += 1;
         }
     }
@@ -90,7 +97,8 @@ impl RecordOrder {
         })
     }
 
-    pub(crate) fn numbered(item: &Item) -> Option<Self> {
+    /// Reads the header [`ORDER`].
+    pub fn numbered(item: &Item) -> Option<Self> {
         let header = std::str::from_utf8(item.header(ORDER.as_bytes())?).ok()?;
         let (unit, index) = header.split_once('.')?;
         Some(Self::Numbered { unit: unit.parse().ok()?, index: index.parse().ok()? })

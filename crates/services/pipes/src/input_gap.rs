@@ -36,6 +36,9 @@ pub enum GapCause {
     RecreatedUnread,
     /// The topic was recreated, and the target still has the earlier one's keys.
     RecreatedKeyed,
+    /// The former primary has written them to the destination, and a failover has lost them. The
+    /// pipe continues.
+    Surplus,
 }
 
 /// The first offsets of one topic that a pipe needs.
@@ -64,8 +67,13 @@ impl GapCause {
 impl InputGap {
     /// Adds `found`, unless it is known. A repaired gap so stays repaired if it is found again.
     pub fn add(&mut self, found: &Self) {
-        if self.topic_id != found.topic_id {
+        let is_surplus = |gap: &Self| gap.cause == GapCause::Surplus;
+        if self.topic_id != found.topic_id || is_surplus(self) && !is_surplus(found) {
             return self.clone_from(found);
+        }
+        // A surplus must not let the pipe pass another gap.
+        if is_surplus(found) && !is_surplus(self) {
+            return;
         }
         if found.cause.is_recreation() {
             self.cause = found.cause;
@@ -83,8 +91,8 @@ impl InputGap {
 
     /// Whether a pipe at `position` in `partition` has yet to pass the gap.
     pub fn is_ahead_of(&self, partition: i32, position: i64) -> bool {
-        self.cause.is_recreation()
-            || self.offsets.get(&partition).is_some_and(|(_, end)| position < *end)
+        let is_before = self.offsets.get(&partition).is_some_and(|(_, end)| position < *end);
+        self.cause.is_recreation() || is_before && self.cause != GapCause::Surplus
     }
 
     /// Describes the gap in `topic`.
@@ -113,6 +121,10 @@ impl InputGap {
             GapCause::RecreatedKeyed => {
                 format!("topic {topic} was recreated, and the target still has the old one's keys")
             }
+            GapCause::Surplus => format!(
+                "the pipe continues, but its destination keeps the former primary's offsets {ranges}, \
+                 which the failover has lost"
+            ),
         }
     }
 }

@@ -98,6 +98,11 @@ impl Target {
     }
 }
 
+/// A hash of the `settings` that name a pipe's target, without the address of its server.
+pub fn target_hash(settings: &Settings) -> u64 {
+    Target::of(settings).name
+}
+
 /// A hash that is the same in every release.
 fn fnv1a<'a>(texts: impl IntoIterator<Item = &'a str>) -> u64 {
     let bytes = texts.into_iter().flat_map(|text| text.bytes().chain([0]));

@@ -13,6 +13,7 @@ use keld_schemas::{Node, NodeMut, Schema, Segment, TypeTree};
 
 use crate::error::RecordError;
 use crate::hiding_state::{HiddenKey, Provenance};
+use crate::json_text::write_value;
 use crate::literal_placeholders::LiteralColumns;
 
 /// The bytes that the JSON text of a small record takes.
@@ -247,8 +248,8 @@ impl Item {
             Payload::Bytes(bytes) => Some(bytes.clone()),
             Payload::Json(value) => {
                 let mut text = Vec::with_capacity(TEXT_CAPACITY);
-                // Writing to memory does not fail.
-                serde_json::to_writer(&mut text, value).ok().map(|()| text.into())
+                write_value(&mut text, value);
+                Some(text.into())
             }
         }
     }

@@ -30,7 +30,6 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 pub use self::event_types::{
     COLUMNS_HEADER, columns_header, declared_event_types, event_field_names, event_types,
@@ -48,6 +47,7 @@ pub use self::wal_reader::{
     Commit, UnreadRows, WalBatch, WalEffect, WalError, WalMessage, WalPosition, WalReader,
 };
 use crate::change_event::{LiteralColumns, SNAPSHOT_EMPTY, UNCHANGED};
+use crate::json_text::{write_integer, write_text, write_value};
 use crate::pipe_record::{Item, Payload};
 
 /// Microseconds from the Unix epoch to PostgreSQL's epoch, 2000-01-01.
@@ -376,19 +376,19 @@ impl Change<'_> {
         for (column, cell) in cells {
             out.push(before);
             before = b',';
-            text(out, &column.name);
+            write_text(out, &column.name);
             out.push(b':');
             match cell {
                 Ok(None) => out.extend(b"null"),
                 Ok(Some(cell)) if let Some(escaped) = invalid_text(cell) => {
                     invalid = Some(column);
-                    text(out, escaped);
+                    write_text(out, escaped);
                 }
                 Ok(Some(cell)) => match column.of.value(cell) {
-                    Some(value) => json(out, &value),
-                    None => text(out, cell),
+                    Some(value) => write_value(out, &value),
+                    None => write_text(out, cell),
                 },
-                Err(()) => text(out, UNCHANGED),
+                Err(()) => write_text(out, UNCHANGED),
             }
         }
         out.extend(if before == b'{' { &b"{}"[..] } else { b"}" });
@@ -398,7 +398,7 @@ impl Change<'_> {
     fn key(&self, row: &[Cell]) -> Option<Bytes> {
         let has_key = self.table.columns.iter().any(|column| column.is_key);
         has_key.then(|| {
-            let mut out = Vec::new();
+            let mut out = Vec::with_capacity(32);
             self.object(&mut out, row, true);
             out.into()
         })
@@ -444,23 +444,30 @@ impl Change<'_> {
             (",\"table\":", &self.table.name),
         ] {
             out.extend(label.as_bytes());
-            text(&mut out, value);
+            write_text(&mut out, value);
         }
         out.extend(literals.into_field().as_bytes());
-        let place = match self.is_snapshot {
-            true => "\"txId\":null,\"lsn\":null".to_owned(),
-            false => format!("\"txId\":{transaction},\"lsn\":{place}"),
-        };
-        let now_ms = self.now_ms;
-        let end = format!(
-            ",\"ts_ms\":{at_ms},{place}}},\"op\":\"{op}\",\"ts_ms\":{now_ms},\"transaction\":null}}"
-        );
-        out.extend(end.as_bytes());
+        out.extend(b",\"ts_ms\":");
+        write_integer(&mut out, at_ms);
+        if self.is_snapshot {
+            out.extend(b",\"txId\":null,\"lsn\":null");
+        } else {
+            out.extend(b",\"txId\":");
+            write_integer(&mut out, *transaction);
+            out.extend(b",\"lsn\":");
+            write_integer(&mut out, *place);
+        }
+        out.extend(b"},\"op\":");
+        write_text(&mut out, op);
+        out.extend(b",\"ts_ms\":");
+        write_integer(&mut out, self.now_ms);
+        out.extend(b",\"transaction\":null}");
+
         Item {
             topic: self.table.topic.clone(),
             key: after.or(before).and_then(|row| self.key(row)),
             value: Payload::Bytes(out.into()),
-            timestamp_ms: now_ms,
+            timestamp_ms: self.now_ms,
             parse_error: invalid.map(|Column { name, .. }| {
                 format!("column {name} is not UTF-8: convert the value, or exclude the column")
             }),
@@ -477,19 +484,10 @@ pub(crate) fn topic_name(parts: [&str; 3]) -> String {
     name
 }
 
-fn text(out: &mut Vec<u8>, text: &str) {
-    // Writing to memory does not fail.
-    serde_json::to_writer(out, text).ok();
-}
-
-fn json(out: &mut Vec<u8>, value: &Value) {
-    serde_json::to_writer(out, value).ok();
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     fn relation() -> Vec<u8> {
         let mut bytes = b"R\0\0\0\x07public\0shop\0d\0\x02".to_vec();

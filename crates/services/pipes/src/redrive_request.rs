@@ -6,6 +6,8 @@ use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
+use crate::replay::{ReplayTask, RowIdentity};
+
 /// The newest redrive of a pipe. A command stores it as pending, and a node as finished.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -26,6 +28,12 @@ pub struct RedriveRequest {
     pub counts: RedriveCounts,
     /// The error at which it has given up.
     pub error: Option<String>,
+    /// The pipe's part of a replay, which it does instead of processing dead letters.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub replay: Option<ReplayTask>,
+    /// The result of [`ReplayTask::Inspect`], by input topic.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub identities: BTreeMap<String, RowIdentity>,
 }
 
 /// The dead letters of a redrive, by outcome.
@@ -45,6 +53,19 @@ pub struct RedriveCounts {
 }
 
 impl RedriveRequest {
+    /// The request for `task` after `previous`. It keeps how far the dead letters have been redriven.
+    pub fn of_replay(task: ReplayTask, previous: Option<&Self>) -> Self {
+        let Self { id, topic, topic_id, mut offsets, .. } = previous.cloned().unwrap_or_default();
+        offsets.values_mut().for_each(|it| it.end = it.start);
+        let replay = Some(task);
+        Self { id: id + 1, topic, topic_id, offsets, is_pending: true, replay, ..Self::default() }
+    }
+
+    /// Whether a pipe that consumes topics must stop that meanwhile.
+    pub fn is_exclusive(&self) -> bool {
+        !matches!(self.replay, Some(ReplayTask::Inspect(_)))
+    }
+
     /// Whether this may replace the `stored` request: as its result, or as the one after that.
     pub(crate) fn follows(&self, stored: Option<&Self>) -> bool {
         match stored {

@@ -9,9 +9,12 @@
 //! | `checkpoints/NAME` | the pipe's [`InputStarts`] |
 //! | `progress/NAME` | the [`PipeProgress`] of the pipes of this name |
 //! | `redrive/NAME` | the pipe's newest [`RedriveRequest`] |
+//! | `replay/NAME` | the [`ReplayPlan`] of the unfinished replay of that pipe or stream |
 //! | `letter-key/NAME` | the key that encrypts the originals in the pipe's dead letters |
 //! | `former-owner/NAME` | the principal that owned the deleted pipe |
-//! | `origin/TOPIC` | the [`TopicOrigin`] of a former mirror that a sink reads |
+//! | `origin/TOPIC` | the [`TopicOrigin`] of a former mirror |
+//! | `term` | the cluster's [`Term`] |
+//! | `deposed` | why all pipes were paused, until the cluster gets a new term |
 //! | `classes` | the `settings` of the event classes |
 //! | `class-topic/TOPIC` | the configs that the topic last got from its event class, unless they are the built-in ones |
 //! | `status/NAME/NODE` | the pipe's status on a node: `state`, `reason`, `since`, `restarts`, `at`, `counts`, `activity`, `tables` |
@@ -42,7 +45,9 @@ use crate::pipe_history::PipeHistory;
 use crate::pipe_owner::{OWNER_SETTING, Owner, Ownership, Requester};
 use crate::pipe_progress::{PendingRename, PipeProgress, Truncation};
 use crate::redrive_request::RedriveRequest;
+use crate::replay::ReplayPlan;
 use crate::table_status::TableStatuses;
+use crate::term::Term;
 
 /// The compacted single-partition topic that stores pipe configurations and statuses.
 pub const TOPIC: &str = keld_definitions::PIPES_TOPIC;
@@ -76,10 +81,16 @@ pub struct State {
     pub progress: BTreeMap<String, PipeProgress>,
     /// The newest redrive of each pipe, by name. Like its dead letters, it outlasts the pipe.
     pub redrives: BTreeMap<String, RedriveRequest>,
+    /// The unfinished replays, by the name of their pipe or stream.
+    pub replays: BTreeMap<String, ReplayPlan>,
     /// The key of each pipe's dead letters, by name. It outlasts the pipe too.
     pub letter_keys: BTreeMap<String, String>,
     /// The origins of former mirror topics, by topic.
     pub origins: BTreeMap<String, TopicOrigin>,
+    /// The cluster's term.
+    pub term: Term,
+    /// How the cluster has learnt that another one has taken over its pipes.
+    pub deposed: Option<String>,
     /// The event classes.
     pub classes: Classes,
     /// The configs that each topic last got from its event class.
@@ -97,20 +108,39 @@ pub struct TopicOrigin {
     pub id: String,
     /// For the ID of each such topic, the offset in each partition up to which both are equal.
     pub shared: BTreeMap<String, Vec<i64>>,
+    /// Whether the topic, the other mirrors and the groups' offsets were one moment of their source.
+    #[serde(default)]
+    pub is_consistent: bool,
+    /// The first offset of a transaction that was open in the mirror, by partition. The source may
+    /// have committed it, and this cluster has aborted it.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub aborted_from: BTreeMap<i32, i64>,
 }
 
 impl TopicOrigin {
+    /// Follows the topic's own ID in [`Self::shared`], for the log that it had before a failback.
+    pub const FORMER: char = '~';
+
     /// The origin of the topic `id`, which has mirrored the topic `source_id` up to `ends`. `earlier`
     /// is the origin of that source, if it was a mirror itself.
     pub fn new(id: String, source_id: String, ends: Vec<i64>, earlier: Option<&Self>) -> Self {
         let earlier = earlier.filter(|origin| origin.id == source_id);
         let mut shared = earlier.map(|origin| origin.shared.clone()).unwrap_or_default();
-        shared.remove(&id);
+        // Otherwise it would be forgotten that the earlier failover has aborted those records.
+        for (index, first) in earlier.iter().flat_map(|origin| &origin.aborted_from) {
+            let index = usize::try_from(*index).unwrap_or(usize::MAX);
+            shared.values_mut().filter_map(|ends| ends.get_mut(index)).for_each(|end| {
+                *end = (*end).min(*first);
+            });
+        }
+        if let Some(former) = shared.remove(&id) {
+            shared.insert(format!("{id}{}", Self::FORMER), former);
+        }
         for (offset, end) in shared.values_mut().flat_map(|offsets| offsets.iter_mut().zip(&ends)) {
             *offset = (*offset).min(*end);
         }
         shared.insert(source_id, ends);
-        Self { id, shared }
+        Self { id, shared, ..Self::default() }
     }
 }
 
@@ -211,6 +241,15 @@ pub enum Change {
         /// The change is dropped unless this follows the stored one.
         request: Box<RedriveRequest>,
     },
+    /// Stores the plan of a replay, or removes it.
+    Replay {
+        /// The name of its pipe or stream.
+        name: String,
+        /// The ID and the revision of the stored plan, if there is one. The change is dropped otherwise.
+        former: Option<(String, u64)>,
+        /// The next plan.
+        plan: Option<Box<ReplayPlan>>,
+    },
     /// Stores the key of a pipe's dead letters, unless it has one.
     LetterKey {
         /// The pipe's name.
@@ -288,8 +327,12 @@ pub enum Change {
         /// The target. `None` stands for those outside the cluster.
         topic: Option<String>,
     },
-    /// Stores the origin of the named topic.
-    Origin(String, TopicOrigin),
+    /// Stores the origins of the named topics.
+    Origins(Vec<(String, TopicOrigin)>),
+    /// Stores the term with which the cluster takes over another's pipes.
+    Term(Term),
+    /// Pauses all pipes for this reason, because another cluster has taken them over.
+    Depose(String),
     /// Stores the configs that the named topic has got from its event class.
     ClassTopic(String, Configs),
     /// Replaces the settings of the event classes.
@@ -480,6 +523,10 @@ impl State {
             ("classes", Some(value)) => {
                 self.classes = Classes::parse(&decode::<ClassesRecord>(key, value)?.settings)?;
             }
+            ("term", value) => {
+                self.term = value.map(|it| decode(key, it)).transpose()?.unwrap_or_default()
+            }
+            ("deposed", value) => self.deposed = value.map(|it| decode(key, it)).transpose()?,
             ("classes", None) => self.classes = Classes::default(),
             ("class-topic", Some(value)) => {
                 self.class_topics.insert(name.to_owned(), decode(key, value)?);
@@ -504,6 +551,12 @@ impl State {
             }
             ("redrive", None) => {
                 self.redrives.remove(name);
+            }
+            ("replay", Some(value)) => {
+                self.replays.insert(name.to_owned(), decode(key, value)?);
+            }
+            ("replay", None) => {
+                self.replays.remove(name);
             }
             ("letter-key", Some(value)) => {
                 self.letter_keys.insert(name.to_owned(), decode(key, value)?);
@@ -550,6 +603,22 @@ impl State {
             _ => return Err(UnreadableRecord::UnknownKey(key.to_owned())),
         }
         Ok(())
+    }
+
+    /// Whether another cluster's `definition` may become the pipe `name`. The pipes of a deposed
+    /// cluster give way, also if the other has changed them since.
+    pub fn may_import(&self, name: &str, definition: &PipeDefinition) -> bool {
+        self.pipes.get(name).is_none_or(|there| {
+            there.is_paused && (self.deposed.is_some() || there.settings == definition.settings)
+        })
+    }
+
+    /// The term with which this `cluster` takes over from `source`, whose state is `theirs`.
+    pub fn next_term(&self, cluster: &str, (source, theirs): (&str, &Self)) -> Term {
+        let term = self.term.after(cluster, (source, &theirs.term));
+        // A cluster that was deposed meanwhile does not repeat its last takeover.
+        let is_spent = self.deposed.is_some() && term == self.term;
+        Term { number: term.number + u64::from(is_spent), ..term }
     }
 
     /// The definition that the pipe `name` gets if it is declared with `settings`.
@@ -643,7 +712,7 @@ impl State {
             }
             Change::Import { name, definition, ownership } => {
                 let definition = PipeDefinition { is_paused: true, ..definition.clone() };
-                if self.pipes.get(name).is_some_and(|there| *there != definition) {
+                if !self.may_import(name, &definition) {
                     return Err(ChangeError::AlreadyExists(name.clone()));
                 }
                 let mut record = PipeRecord::new(&definition, false, ownership.as_deref().cloned());
@@ -666,10 +735,24 @@ impl State {
                 let is_stopped = self.stopped.contains(name);
                 Ok(vec![PipeRecord::new(declared(name)?, is_stopped, ownership).keyed(name)])
             }
-            Change::Origin(topic, origin) => {
-                let is_new = self.origins.get(topic) != Some(origin);
-                let record = || (format!("origin/{topic}").into_bytes(), encode(origin));
-                Ok(Vec::from_iter(is_new.then(record)))
+            Change::Origins(origins) => {
+                let new = origins.iter().filter(|(topic, it)| self.origins.get(topic) != Some(it));
+                Ok(new
+                    .map(|(topic, it)| (format!("origin/{topic}").into_bytes(), encode(it)))
+                    .collect())
+            }
+            Change::Term(term) if *term == self.term && self.deposed.is_none() => Ok(Vec::new()),
+            Change::Term(term) => {
+                Ok(vec![(b"term".to_vec(), encode(term)), (b"deposed".to_vec(), None)])
+            }
+            Change::Depose(reason) => {
+                let mut records = Vec::new();
+                for (name, _) in self.pipes.iter().filter(|(_, it)| !it.is_paused) {
+                    records.extend(paused(name, true, false)?);
+                }
+                records
+                    .extend((!records.is_empty()).then(|| (b"deposed".to_vec(), encode(reason))));
+                Ok(records)
             }
             Change::ClassTopic(topic, configs) => {
                 let is_new = self.class_topics.get(topic) != Some(configs);
@@ -680,6 +763,12 @@ impl State {
                 declared(pipe)?;
                 let record = || (format!("redrive/{pipe}").into_bytes(), encode(request));
                 Ok(Vec::from_iter(request.follows(self.redrives.get(pipe)).then(record)))
+            }
+            Change::Replay { name, former, plan } => {
+                let stored = self.replays.get(name).map(|it| (it.scope.id.clone(), it.revision));
+                let record =
+                    || (format!("replay/{name}").into_bytes(), plan.as_ref().and_then(encode));
+                Ok(Vec::from_iter((stored == *former).then(record)))
             }
             Change::LetterKey { pipe, key } => {
                 let record = || (format!("letter-key/{pipe}").into_bytes(), encode(key));

@@ -32,7 +32,7 @@ use std::time::Duration;
 use tokio::sync::{Mutex, Notify, Semaphore, watch};
 
 /// The topic that stores the Schema Registry's state. All registry instances of a cluster share it.
-const TOPIC: &str = "_schemas";
+pub const TOPIC: &str = "_schemas";
 
 /// How long a fetch from the `_schemas` topic waits for new records.
 const READ_WAIT: Duration = Duration::from_secs(5);

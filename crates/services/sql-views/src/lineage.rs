@@ -3,16 +3,21 @@
 use std::collections::BTreeMap;
 
 use keld_client::{ClientError, ConfigResource, ConfigResourceType, ErrorCode, TopicId, TopicName};
-use keld_links::{Origins, REMOTE_ORIGIN, TopicHistory};
-use keld_sql_engine::definitions::View;
+use keld_definitions::PIPES_TOPIC;
+use keld_links::{MIRROR_LINK, Origins, REMOTE_ORIGIN, TopicHistory, has_epochs_of_mirrors};
+use keld_sql_engine::definitions::{self, View, read_keys};
 use keld_sql_engine::{ErrorKind, Result, SqlError, StatementContext};
+use serde::Deserialize;
+use serde::de::IgnoredAny;
 
 /// How a topic with a new ID relates to the one that a view has used.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Lineage {
     /// It was undeleted, and has all records.
     Undeleted,
-    /// It has the records that the object store had.
+    /// It was a mirror, and has become writable at one moment with the view's state.
+    Mirrored,
+    /// It has the records that the object store had, or that a link without a cut had mirrored.
     Restored,
     /// It was restored, but the object store had none of its records.
     Emptied,
@@ -119,9 +124,54 @@ async fn lineage(
     history.add_id(before);
     history.add_topic(id, origins);
     let ancestor = history.ancestors(id).into_iter().find(|it| it.id == before);
-    Ok(ancestor.map(|ancestor| match ancestor.is_same_topic() {
+    let Some(ancestor) = ancestor else {
+        return Box::pin(mirror_lineage(context, (topic, id), before)).await;
+    };
+    Ok(Some(match ancestor.is_same_topic() {
         true => Lineage::Undeleted,
         false if is_emptied => Lineage::Emptied,
         false => Lineage::Restored,
     }))
+}
+
+/// The record `origin/TOPIC` of the pipes' topic, which a promotion or a failover writes.
+#[derive(Deserialize)]
+struct MirrorOrigin {
+    id: String,
+    shared: BTreeMap<String, IgnoredAny>,
+    #[serde(default)]
+    is_consistent: bool,
+}
+
+/// The lineage of `topic`, if it was a mirror of the topic with the ID `before`.
+async fn mirror_lineage(
+    context: &StatementContext,
+    (topic, id): (&str, TopicId),
+    before: TopicId,
+) -> Result<Option<Lineage>> {
+    if !was_mirror(context, topic).await? {
+        return Ok(None);
+    }
+    let key = format!("origin/{topic}");
+    let origins = read_keys::<MirrorOrigin>(context, PIPES_TOPIC, |it| it == key).await?.valid;
+    let origin = origins.get(&key).filter(|it| it.id == id.to_string());
+    let origin = origin.filter(|it| it.shared.contains_key(&before.to_string()));
+    Ok(origin.map(|it| if it.is_consistent { Lineage::Mirrored } else { Lineage::Restored }))
+}
+
+/// Whether `topic` is or was the mirror of a link. Unlike its configs, every reader may ask for that.
+async fn was_mirror(context: &StatementContext, topic: &str) -> Result<bool> {
+    let described = context.describe(topic).await?;
+    Ok(described
+        .iter()
+        .flat_map(|it| &it.partitions)
+        .any(|it| has_epochs_of_mirrors(it.leader_epoch)))
+}
+
+/// Whether the views belong to another cluster, which this one mirrors.
+pub(crate) async fn is_standby(context: &StatementContext) -> Result<bool> {
+    Ok(was_mirror(context, definitions::TOPIC).await?
+        && topic_config(context, definitions::TOPIC, MIRROR_LINK)
+            .await?
+            .is_some_and(|it| !it.is_empty()))
 }

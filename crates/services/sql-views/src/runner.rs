@@ -164,7 +164,10 @@ impl Runner {
             Err(error) if error.kind == ErrorKind::UnknownTable => None,
             snapshot => snapshot?.ranges.pop(),
         };
-        let Some(range) = range else {
+        // The topics of a standby accept no writes.
+        let is_standby =
+            range.is_some() && Box::pin(crate::lineage::is_standby(context)).await == Ok(true);
+        let Some(range) = range.filter(|_| !is_standby) else {
             stop(std::mem::take(running), StopReason::Dropped).await;
             timer::sleep(&*self.client.env().clock, RETRY_BACKOFF).await;
             return Ok(());

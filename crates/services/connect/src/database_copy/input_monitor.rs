@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use keld_pipes::{PipeDirection, TableState, TableStatuses};
 use keld_transport::timer;
-use keld_types::{TopicId, TopicName};
+use keld_types::{TopicId, TopicName, TopicPartition};
 
 use super::admin::request_repair;
 use crate::config_store::PipeStore;
+use crate::dead_letters::pending_changes::PendingChanges;
 use crate::input_gaps::acceptance_advice;
 use crate::input_tables::InputTable;
 use crate::pipe_context::PipeContext;
@@ -26,6 +27,7 @@ struct InputMonitor<'a> {
     job: &'a PipeContext,
     origins: &'a TopicOrigins,
     store: Option<PipeStore>,
+    rejected: PendingChanges,
 }
 
 /// Checks the topics in `from` for as long as the pipe runs.
@@ -36,7 +38,8 @@ pub(crate) async fn run(job: &PipeContext, origins: &TopicOrigins) -> Infallible
 
     // An earlier attempt may have left a warning of its sink.
     job.report.warn("");
-    let mut monitor = InputMonitor { job, origins, store: None };
+    let mut monitor =
+        InputMonitor { job, origins, store: None, rejected: PendingChanges::default() };
     loop {
         if let Err(error) = monitor.check().await {
             tracing::debug!(pipe = job.pipe.name, %error, "cannot check the input topics");
@@ -56,10 +59,22 @@ impl InputMonitor<'_> {
         }
         let topics: Vec<TopicName> = pipe.consumed_topics().map(TopicName::new).collect();
         let inputs: Vec<_> = topics.iter().map(|topic| tables.known(topic.as_str())).collect();
-        let metadata = worker.client.refresh_topics(topics.clone(), false).await?;
+        // The dead letters of `keld pipe run` cannot be redriven.
+        let keeps_rows = pipe.target_topic().is_some() || pipe.replaces_rows();
+        let errors = (keeps_rows && !self.job.is_standalone).then(|| TopicName::new(&*pipe.errors));
+        let names: Vec<_> = topics.iter().chain(&errors).cloned().collect();
+        let metadata = worker.client.refresh_topics(names, false).await?;
+
+        let letters =
+            errors.and_then(|name| metadata.topics.get(&name)).into_iter().flat_map(|topic| {
+                topic.partitions.iter().map(|it| TopicPartition::new(topic.name.clone(), it.index))
+            });
+        let searched = Box::pin(self.rejected.search(self.job, letters.collect())).await;
 
         let mut statuses = TableStatuses::default();
-        let mut warnings = Vec::new();
+        let mut warnings = Vec::from_iter(searched.err().map(|error| {
+            format!("it is unknown whether {} has changes of tables: {error}", pipe.errors)
+        }));
         let mut failure = None;
         for (name, table) in topics.iter().zip(inputs) {
             let topic = name.as_str();
@@ -79,6 +94,15 @@ impl InputMonitor<'_> {
                 Some(table) if is_deleted => Some(self.deletion(topic, table).await),
                 table => self.loss(topic, id, table).await,
             };
+            if self.rejected.has(topic) {
+                let errors = &pipe.errors;
+                let reason = format!(
+                    "the output may lack changes of {topic} that went to {errors}, which has the \
+                     reasons: correct them, and run `keld topic redrive {errors} --execute`"
+                );
+                statuses.raise(topic, TableState::Failed, &reason);
+                warnings.push(reason);
+            }
             if let Some((state, reason)) = loss {
                 statuses.raise(topic, state, &reason);
                 if state == TableState::Failed && !is_deleted {

@@ -8,13 +8,13 @@ use std::time::Duration;
 use keld_client::{Consumer, ConsumerConfig, GroupOffset, ProducerRecord};
 use keld_pipes::{OriginalRecord, RedriveRequest, TOPIC};
 use keld_record::Record;
-use keld_types::{GroupId, Offset, PartitionIndex, TopicName, TopicPartition};
+use keld_types::{Offset, PartitionIndex, TopicName, TopicPartition};
 
 use super::newer_records::Age;
 use crate::dead_letters::{DeadLetters, LetterOrigin, REASON};
 use crate::output_topics::{TopicLimits, Topics};
 use crate::partition_scan::PartitionScan;
-use crate::pipe_context::{PipeContext, group_id, join};
+use crate::pipe_context::{PipeContext, join, redrive_group_id};
 use crate::pipe_error::PipeError;
 use crate::pipe_transactions::{Consumed, PipeTransactions};
 use crate::sink_positions::Offsets;
@@ -60,7 +60,7 @@ pub(super) struct Progress<'a> {
 /// Waits until this node is the one that redrives.
 pub(super) async fn lead(job: &PipeContext) -> Result<Consumer, PipeError> {
     let config = ConsumerConfig {
-        group: Some(GroupId::new(format!("{}/errors.redrive", group_id(&job.pipe)))),
+        group: Some(redrive_group_id(&job.pipe)),
         poll_interval_max: POLL_INTERVAL_MAX,
         ..ConsumerConfig::default()
     };
@@ -91,7 +91,11 @@ impl<'a> Progress<'a> {
             PipeTransactions::init(&job.worker.client, &job.report, id, TRANSACTION_TIMEOUT)
                 .await?;
         let partitions: Vec<_> = request.offsets.keys().map(|it| partition(request, *it)).collect();
-        for (at, committed) in member.committed(&partitions).await? {
+        let reached = match request.replay {
+            None => member.committed(&partitions).await?,
+            Some(_) => Default::default(),
+        };
+        for (at, committed) in reached {
             let committed = committed.map_err(|error| {
                 PipeError::unavailable(format!("cannot read the progress in {at}: {error}"))
             })?;
@@ -199,6 +203,11 @@ impl<'a> Progress<'a> {
         Box::pin(topics.dead_letter_limits(&self.job.pipe.errors, &class)).await
     }
 
+    /// Sets the offsets after the current round of a replay.
+    pub(super) fn end_round_at(&mut self, offsets: Offsets) {
+        self.round_ends = offsets;
+    }
+
     /// The offsets with which a transaction ends the round.
     pub(super) fn consumed(&mut self) -> Result<Consumed, PipeError> {
         Ok((self.round_ends.clone(), self.member.group_metadata()?))
@@ -206,6 +215,9 @@ impl<'a> Progress<'a> {
 
     /// Writes `records` in the transaction that ends the round.
     pub(super) async fn commit(&mut self, records: Vec<ProducerRecord>) -> Result<(), PipeError> {
+        if records.is_empty() && self.round_ends.is_empty() {
+            return Ok(());
+        }
         let consumed = self.consumed()?;
         self.write(records, Some(&consumed)).await
     }

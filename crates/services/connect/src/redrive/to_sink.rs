@@ -22,10 +22,13 @@ use crate::step_runner::{ConsumedSteps, Outcome};
 /// The most records of a batch, as in a poll.
 const BATCH_RECORDS_MAX: usize = 1000;
 
+/// The most tombstones of a replay between two flushes.
+const DELETES_MAX: usize = 20_000;
+
 /// A sink that gets only redriven records.
 pub(super) struct SinkTarget<'a> {
     job: &'a PipeContext,
-    sink: Box<dyn Sink>,
+    pub(super) sink: Box<dyn Sink>,
     decoder: RecordDecoder,
     steps: ConsumedSteps<'a>,
 }
@@ -73,18 +76,14 @@ impl<'a> SinkTarget<'a> {
         progress.dead_letters.expect(&items).await;
         let mut partitions: BTreeMap<TopicPartition, Vec<Item>> = BTreeMap::new();
         for item in items {
-            let topic = TopicName::new(item.topic.as_str());
-            let partition = TopicPartition::new(topic, PartitionIndex::new(item.partition));
-            partitions.entry(partition).or_default().push(item);
+            partitions.entry(partition_of(&item)).or_default().push(item);
         }
 
         let mut letters = Vec::new();
         for (partition, items) in partitions {
             letters.extend(Box::pin(self.write_partition(inputs, partition, items)).await?);
         }
-        // The first call ends the last batch, which the final flush would otherwise leave out.
-        self.sink.settle(false).await?;
-        self.sink.settle(true).await?;
+        self.flush().await?;
 
         let mut records = Vec::new();
         if !letters.is_empty() {
@@ -96,17 +95,37 @@ impl<'a> SinkTarget<'a> {
         Ok(records)
     }
 
+    /// Writes `tombstones`, which are in the order of their partitions, without the pipe's transforms.
+    pub(super) async fn delete(
+        &mut self,
+        inputs: &mut Consumer,
+        tombstones: impl Iterator<Item = Item>,
+    ) -> Result<(), PipeError> {
+        let mut tombstones = tombstones.peekable();
+        while let Some(partition) = tombstones.peek().map(partition_of) {
+            let own = std::iter::from_fn(|| tombstones.next_if(|it| partition_of(it) == partition));
+            let items = own.take(DELETES_MAX).collect();
+            let refused = Box::pin(self.deliver(inputs, &partition, items)).await?;
+            if let Some(DeadLetter { reason, .. }) = refused.first() {
+                return Err(PipeError::data(format!("cannot delete a replaced row: {reason}")));
+            }
+            self.flush().await?;
+        }
+        Ok(())
+    }
+
+    async fn flush(&mut self) -> Result<(), PipeError> {
+        // The first call ends the last batch, which the final flush would otherwise leave out.
+        self.sink.settle(false).await?;
+        self.sink.settle(true).await.map(drop)
+    }
+
     async fn write_partition(
         &mut self,
         inputs: &mut Consumer,
         partition: TopicPartition,
         items: Vec<Item>,
     ) -> Result<Vec<DeadLetter>, PipeError> {
-        let mut committed = inputs.committed(std::slice::from_ref(&partition)).await?;
-        let committed = committed.remove(&partition).transpose().map_err(PipeError::unavailable)?;
-        let committed = committed.filter(|it| it.offset.get() >= 0);
-        self.sink.begin(&partition, committed.as_ref().map_or("", |it| &it.metadata)).await?;
-
         let mut letters = Vec::new();
         let mut outputs = Vec::new();
         let mut counts = Counts::default();
@@ -121,9 +140,30 @@ impl<'a> SinkTarget<'a> {
                 Outcome::Failed(letter) => letters.push(*letter),
             }
         }
-        let failed_steps = letters.len();
+
+        let refused = Box::pin(self.deliver(inputs, &partition, outputs)).await?;
+        counts.written = counts.written.saturating_sub(refused.len() as u64);
+        letters.extend(refused);
+        counts.errors = letters.len() as u64;
+        self.job.report.count([(partition.topic.to_string(), counts)].into());
+        letters.iter_mut().for_each(|letter| letter.item.topic = partition.topic.to_string());
+        Ok(letters)
+    }
+
+    /// Gives the sink `outputs`, and returns those that it refuses.
+    async fn deliver(
+        &mut self,
+        inputs: &mut Consumer,
+        partition: &TopicPartition,
+        mut outputs: Vec<Item>,
+    ) -> Result<Vec<DeadLetter>, PipeError> {
+        let mut committed = inputs.committed(std::slice::from_ref(partition)).await?;
+        let committed = committed.remove(partition).transpose().map_err(PipeError::unavailable)?;
+        let committed = committed.filter(|it| it.offset.get() >= 0);
+        self.sink.begin(partition, committed.as_ref().map_or("", |it| &it.metadata)).await?;
         outputs.iter_mut().for_each(|item| item.is_redriven = true);
 
+        let mut letters = Vec::new();
         // The partition's position stays where it is.
         let next = committed.as_ref().map_or(Offset::ZERO, |it| it.offset);
         let commit = |metadata| {
@@ -134,7 +174,7 @@ impl<'a> SinkTarget<'a> {
         while !rest.is_empty() {
             let items = rest[..rest.len().min(BATCH_RECORDS_MAX)].to_vec();
             let batch = Batch { partition: partition.clone(), items, next };
-            let undo = self.sink.undo_note(&partition).await?.filter(|_| committed.is_some());
+            let undo = self.sink.undo_note(partition).await?.filter(|_| committed.is_some());
             if let Some(note) = undo.clone() {
                 inputs.commit_offsets(&commit(note)).await?;
             }
@@ -162,11 +202,10 @@ impl<'a> SinkTarget<'a> {
                 }));
             }
         }
-
-        counts.written = counts.written.saturating_sub((letters.len() - failed_steps) as u64);
-        counts.errors = letters.len() as u64;
-        self.job.report.count([(partition.topic.to_string(), counts)].into());
-        letters.iter_mut().for_each(|letter| letter.item.topic = partition.topic.to_string());
         Ok(letters)
     }
+}
+
+fn partition_of(item: &Item) -> TopicPartition {
+    TopicPartition::new(TopicName::new(item.topic.as_str()), PartitionIndex::new(item.partition))
 }

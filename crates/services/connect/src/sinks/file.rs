@@ -18,6 +18,7 @@ use keld_types::TopicPartition;
 use super::deletions::deletion;
 use crate::connector_traits::{Batch, Sink, SinkContext, SinkFuture, SinkKind, WriteOutcome};
 use crate::pipe_error::PipeError;
+use crate::term_fence::TermFence;
 use crate::worker_context::WorkerContext;
 
 pub(crate) const SINK: SinkKind = SinkKind { kind: &KIND, open };
@@ -33,9 +34,17 @@ const KIND: Kind = Kind {
     }],
 };
 
+/// A claim lists the IDs of all earlier primaries.
+const CLAIM_BYTES_MAX: u64 = 1 << 20;
+
 struct FileSink {
     worker: WorkerContext,
     folder: PathBuf,
+    fence: TermFence,
+    /// The file with the term of the pipe's cluster, which matters if clusters share the folder.
+    claim_path: PathBuf,
+    /// Names this node in the notes. Another cluster's node of the same name has another term.
+    writer: String,
     open: BTreeMap<TopicPartition, OutputFile>,
 }
 
@@ -48,29 +57,66 @@ struct OutputFile {
 }
 
 fn open(ctx: SinkContext) -> SinkFuture {
-    Box::pin(async move {
-        let folder = PathBuf::from(ctx.options.text("folder"));
-        ctx.worker.folders.check_output(&folder)?;
-        Ok(Box::new(FileSink { worker: ctx.worker, folder, open: BTreeMap::new() })
-            as Box<dyn Sink>)
-    })
+    Box::pin(async move { Ok(Box::new(FileSink::new(ctx)?) as Box<dyn Sink>) })
+}
+
+/// Fails if the sink of `ctx` cannot or must not write its folder.
+pub(crate) async fn probe(ctx: SinkContext) -> Result<(), PipeError> {
+    FileSink::new(ctx)?.check_claim().await.map(drop)
 }
 
 impl FileSink {
+    fn new(ctx: SinkContext) -> Result<Self, PipeError> {
+        let folder = PathBuf::from(ctx.options.text("folder"));
+        ctx.worker.folders.check_output(&folder)?;
+        let fence = ctx.origins.fence.clone();
+        let claim_path = folder.join(format!(".keld-term-{}", ctx.pipe.name));
+        let writer = match fence.term.number {
+            0 => ctx.worker.name.clone(),
+            term => format!("{}t{term}", ctx.worker.name),
+        };
+        Ok(Self { worker: ctx.worker, folder, fence, claim_path, writer, open: BTreeMap::new() })
+    }
+
+    async fn on_disk<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&dyn Disk) -> io::Result<T> + Send + 'static,
+    ) -> Result<T, PipeError> {
+        let disk = Arc::clone(&self.worker.env.disk);
+        let result = self.worker.env.block("write a sink's file", move || work(&*disk)).await;
+        Ok(result.unwrap_or_else(|| Err(io::Error::other("internal error in the file sink")))?)
+    }
+
+    /// Fails if a successor has claimed the folder. Returns the stored claim, which may be empty.
+    async fn check_claim(&self) -> Result<String, PipeError> {
+        let path = self.claim_path.clone();
+        let read = move |disk: &dyn Disk| match disk.read_file(&path, CLAIM_BYTES_MAX) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+            read => read,
+        };
+        let found = String::from_utf8(self.on_disk(read).await?).unwrap_or_default();
+        self.fence.check(&found, || format!("delete {}", self.claim_path.display())).await?;
+        Ok(found)
+    }
+
+    async fn claim(&self) -> Result<(), PipeError> {
+        let Some(claim) = self.fence.claim(&self.check_claim().await?) else { return Ok(()) };
+        let path = self.claim_path.clone();
+        self.on_disk(move |disk| disk.replace_file(&path, claim.as_bytes())).await
+    }
+
     /// Applies `change` to the file of `partition`, and returns the note with its new length.
     async fn update(
         &mut self,
         partition: &TopicPartition,
-        change: impl FnOnce(OutputFile) -> io::Result<OutputFile> + Send + 'static,
+        change: impl FnOnce(&dyn Disk, OutputFile) -> io::Result<OutputFile> + Send + 'static,
     ) -> Result<String, PipeError> {
         let file = self.open.get(partition).cloned().ok_or_else(|| {
             PipeError::unavailable(format!("partition {partition} is not assigned to this sink"))
         })?;
-        let file = self.worker.env.block("write a sink's file", move || change(file)).await;
-        let file =
-            file.unwrap_or_else(|| Err(io::Error::other("internal error in the file sink")))?;
+        let file = self.on_disk(move |disk| change(disk, file)).await?;
 
-        let note = format!("{} {}", self.worker.name, file.length);
+        let note = format!("{} {}", self.writer, file.length);
         self.open.insert(partition.clone(), file);
         Ok(note)
     }
@@ -86,15 +132,11 @@ impl Sink for FileSink {
             let name = format!("{}-{}.jsonl", partition.topic, partition.partition);
             let path = self.folder.join(name);
             // A length committed by another node refers to that node's file.
-            let own = note.rsplit_once(' ').filter(|(worker, _)| *worker == self.worker.name);
+            let own = note.rsplit_once(' ').filter(|(worker, _)| *worker == self.writer);
             let length = own.and_then(|(_, length)| length.parse::<u64>().ok());
-            let disk = Arc::clone(&self.worker.env.disk);
-            let opened =
-                self.worker.env.block("open a sink's file", move || cut(&*disk, path, length));
-            let opened = opened
-                .await
-                .unwrap_or_else(|| Err(io::Error::other("internal error in the file sink")));
-            let opened = opened?;
+            // The truncation would remove a successor's lines.
+            self.claim().await?;
+            let opened = self.on_disk(move |disk| cut(disk, path, length)).await?;
             self.open.insert(partition.clone(), opened);
             Ok(())
         })
@@ -104,9 +146,10 @@ impl Sink for FileSink {
         &'a mut self,
         partition: &'a TopicPartition,
     ) -> BoxFuture<'a, Result<Option<String>, PipeError>> {
-        let disk = Arc::clone(&self.worker.env.disk);
-        let reopen = move |file| follow_rotation(&*disk, file);
-        Box::pin(async move { self.update(partition, reopen).await.map(Some) })
+        Box::pin(async move {
+            self.claim().await?;
+            self.update(partition, follow_rotation).await.map(Some)
+        })
     }
 
     fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<WriteOutcome, PipeError>> {
@@ -116,7 +159,7 @@ impl Sink for FileSink {
                 text.extend_from_slice(line(item).as_bytes());
                 text.push(b'\n');
             }
-            let note = self.update(&batch.partition, move |file| append(file, &text)).await?;
+            let note = self.update(&batch.partition, move |_, file| append(file, &text)).await?;
             Ok(WriteOutcome { note, ..WriteOutcome::default() })
         })
     }

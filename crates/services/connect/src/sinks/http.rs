@@ -20,6 +20,7 @@ use serde_json::{Value, json};
 use super::deletions::{deleted_key, deletion};
 use crate::connector_traits::{Batch, Sink, SinkContext, SinkFuture, SinkKind, WriteOutcome};
 use crate::pipe_error::PipeError;
+use crate::sink_positions::TopicOrigins;
 use crate::worker_context::{CA_CERTIFICATES, WorkerContext};
 
 pub(crate) const SINK: SinkKind = SinkKind { kind: &KIND, open };
@@ -78,6 +79,7 @@ struct HttpSink {
     /// secret.
     shown: String,
     pipe: String,
+    origins: Arc<TopicOrigins>,
     head: String,
     format: String,
     batch: usize,
@@ -95,6 +97,21 @@ struct PartialDelivery {
     refused: Vec<(usize, String)>,
 }
 
+/// Fails if the receiver of `ctx` does not respond. Any status will do, because it gets no record.
+pub(crate) async fn probe(ctx: SinkContext) -> Result<(), PipeError> {
+    let url = ctx.options.text("url");
+    let endpoint = endpoint(&ctx.worker, &ctx.options, "sink.url", url.to_owned()).await?;
+    let request = Request {
+        method: "OPTIONS",
+        head: "",
+        body: &[],
+        answer_bytes_max: 1 << 20,
+        timeout: Duration::from_millis(ctx.options.number("timeout.ms")),
+    };
+    let shown = url.split('?').next().unwrap_or_default();
+    endpoint.ask(request).await.map(drop).map_err(|it| PipeError::unavailable(it).context(shown))
+}
+
 fn open(ctx: SinkContext) -> SinkFuture {
     Box::pin(async move {
         let options = &ctx.options;
@@ -104,7 +121,10 @@ fn open(ctx: SinkContext) -> SinkFuture {
             "cloudevents" => "application/cloudevents-batch+json",
             _ => "application/json",
         };
-        let head = head(options, kind)?;
+        let mut head = head(options, kind)?;
+        if let term @ 1.. = ctx.origins.fence.term.number {
+            head.push_str(&format!("Keld-Term: {term}\r\n"));
+        }
         let url = options.text("url").to_owned();
         let endpoint = endpoint(&ctx.worker, options, "sink.url", url.clone()).await?;
         Ok(Box::new(HttpSink {
@@ -112,6 +132,7 @@ fn open(ctx: SinkContext) -> SinkFuture {
             endpoint,
             shown: url.split('?').next().unwrap_or_default().to_owned(),
             pipe: ctx.pipe.name.clone(),
+            origins: Arc::clone(&ctx.origins),
             head,
             format,
             batch: usize::try_from(options.number("batch")).unwrap_or(1),
@@ -202,7 +223,7 @@ impl HttpSink {
         let key = match (items.first(), items.last()) {
             (Some(first), Some(last)) => {
                 let place = format!("{}-{}", first.topic, first.partition);
-                let [first, last] = [first, last].map(position);
+                let [first, last] = [first, last].map(|it| self.position(it));
                 format!("Idempotency-Key: {}-{place}-{first}-{last}\r\n", self.pipe)
             }
             _ => String::new(),
@@ -235,7 +256,7 @@ impl HttpSink {
     fn cloud_event(&self, item: &Item) -> Value {
         let mut event = json!({
             "specversion": "1.0",
-            "id": format!("{}/{}/{}", item.topic, item.partition, position(item)),
+            "id": format!("{}/{}/{}", item.topic, item.partition, self.position(item)),
             "source": format!("keld/{}", self.pipe),
             "type": item.topic,
             "time": timestamps::text(item.timestamp_ms.saturating_mul(1_000_000)),
@@ -247,11 +268,16 @@ impl HttpSink {
         }
         event
     }
-}
 
-/// A record's offset. A delete that the steps have derived must not look like a duplicate of it.
-fn position(item: &Item) -> String {
-    format!("{}{}", item.offset, if item.is_derived { "d" } else { "" })
+    /// A record's offset. A delete that the steps have derived must not look like a duplicate of it,
+    /// and neither must a record that has taken the offset of one that a failover has lost.
+    fn position(&self, item: &Item) -> String {
+        let derived = if item.is_derived { "d" } else { "" };
+        match self.origins.term_of(&item.topic, item.partition, item.offset) {
+            0 => format!("{}{derived}", item.offset),
+            term => format!("{}{derived}t{term}", item.offset),
+        }
+    }
 }
 
 /// Returns a record's value as JSON. A value that is not valid JSON becomes a JSON string.

@@ -9,6 +9,7 @@ mod compaction;
 mod directory_commit;
 mod obstacles;
 mod ordered;
+mod record_removal;
 pub(crate) mod rename_column;
 mod rest_catalog;
 mod rest_client;
@@ -18,6 +19,7 @@ mod source_schema;
 pub(crate) mod storage;
 mod table_names;
 pub(crate) mod table_reader;
+mod takeover;
 mod vended_credentials;
 mod writer;
 
@@ -30,13 +32,15 @@ use futures_util::future::BoxFuture;
 use keld_client::Client;
 use keld_pipes::TableStatuses;
 use keld_pipes::change_event::SnapshotMark;
-use keld_tables::{Layout, Mode, Record, RecordError, Row, committable_rows};
+use keld_pipes::replay::RowIdentity;
+use keld_tables::{Layout, Mode, Record, RecordError, RecordPositions, Row, committable_rows};
 use keld_types::{Offset, TopicName, TopicPartition};
 
 pub(crate) use self::ordered::open_ordered;
 pub(crate) use self::settings::declared_columns;
 use self::settings::{KIND, Settings};
 use self::snapshot_gate::SnapshotGate;
+pub(crate) use self::takeover::probe;
 use self::writer::{PartitionBuffer, TableWriter};
 use crate::connector_traits::{
     Batch, Review, Sink, SinkContext, SinkFuture, SinkKind, WriteOutcome,
@@ -165,8 +169,7 @@ fn open(ctx: SinkContext) -> SinkFuture {
 
 impl TableSink {
     async fn open(ctx: &SinkContext) -> Result<Self, PipeError> {
-        let tls = ctx.worker.outbound_tls(&ctx.options)?;
-        let settings = Settings::new(&ctx.worker.env, &ctx.worker.folders, tls, &ctx.pipe).await?;
+        let settings = Settings::of(ctx).await?;
         let origins = Arc::clone(&ctx.origins);
         Ok(Self {
             origins,
@@ -216,7 +219,7 @@ impl TableSink {
             }),
         };
         let identity = PartitionIdentity::new(partition, topic_id, &self.origins);
-        let buffer = table.writer.new_buffer(partition.partition.get(), identity, note).await?;
+        let buffer = table.writer.new_buffer(partition, identity, note).await?;
         table.partitions.insert(partition.clone(), buffer);
         table.partition_count = partition_count;
         table.writer.has_total_order = self.is_ordered || partition_count == 1;
@@ -434,6 +437,33 @@ impl Sink for TableSink {
         topic: &'a TopicName,
     ) -> BoxFuture<'a, Result<bool, PipeError>> {
         Box::pin(self.follows_rename(topic))
+    }
+
+    fn row_identity<'a>(
+        &'a mut self,
+        topic: &'a TopicName,
+    ) -> BoxFuture<'a, Result<RowIdentity, PipeError>> {
+        Box::pin(async move {
+            let mut writer =
+                TableWriter::open(&self.settings, &self.sources, topic.as_str()).await?;
+            writer.compactor().check_removable().await?;
+            Ok(match self.settings.rules.mode {
+                Mode::Append => RowIdentity::Position,
+                Mode::Upsert => RowIdentity::Key,
+            })
+        })
+    }
+
+    fn remove_records<'a>(
+        &'a mut self,
+        topic: &'a TopicName,
+        records: RecordPositions,
+    ) -> BoxFuture<'a, Result<(), PipeError>> {
+        Box::pin(async move {
+            let mut writer =
+                TableWriter::open(&self.settings, &self.sources, topic.as_str()).await?;
+            writer.compactor().remove_records(records).await
+        })
     }
 
     fn decoding(&self) -> Decoding {

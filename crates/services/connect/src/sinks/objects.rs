@@ -118,15 +118,24 @@ struct PartitionBuffer {
     is_redrive: bool,
 }
 
+async fn open_store(ctx: &SinkContext) -> Result<Arc<dyn ObjectStore>, PipeError> {
+    let tls = ctx.worker.outbound_tls(&ctx.options)?;
+    let storage = Storage::new(&ctx.worker.env, &ctx.worker.folders, tls, &ctx.options).await?;
+    let store = storage.open(ctx.options.text("location")).await?.objects;
+    // Report wrong credentials before the first record arrives.
+    store.list(commit_log::ROOT, "").await?;
+    Ok(store)
+}
+
+/// Fails if the sink of `ctx` cannot read its store.
+pub(crate) async fn probe(ctx: SinkContext) -> Result<(), PipeError> {
+    open_store(&ctx).await.map(drop)
+}
+
 fn open(ctx: SinkContext) -> SinkFuture {
     Box::pin(async move {
         let layout = Arc::new(FileLayout::new(&ctx.options, ctx.pipe.uses_logical_types)?);
-        let tls = ctx.worker.outbound_tls(&ctx.options)?;
-        let storage = Storage::new(&ctx.worker.env, &ctx.worker.folders, tls, &ctx.options).await?;
-        let store = storage.open(ctx.options.text("location")).await?.objects;
-        // Report wrong credentials before the first record arrives.
-        store.list(commit_log::ROOT, "").await?;
-
+        let store = open_store(&ctx).await?;
         Ok(Box::new(ObjectSink {
             ctx,
             store,
@@ -147,10 +156,10 @@ impl ObjectSink {
     async fn assign(&mut self, partition: &TopicPartition) -> Result<(), PipeError> {
         let topic = self.ctx.worker.client.topic(&partition.topic, false).await;
         let topic_id = self.ctx.origins.log_id(&partition.topic, topic?.id);
-        self.log(partition).recover().await?;
+        let identity = PartitionIdentity::new(partition, topic_id, &self.ctx.origins);
+        self.log(partition).claim(&self.ctx.origins.fence, (partition, &identity)).await?;
 
         self.durable.remove(partition);
-        let identity = PartitionIdentity::new(partition, topic_id, &self.ctx.origins);
         self.buffers.insert(partition.clone(), PartitionBuffer { identity, ..Default::default() });
         Ok(())
     }
@@ -203,7 +212,7 @@ impl ObjectSink {
                     "commits of {partition} keep conflicting with other writers"
                 )));
             }
-            let head = log.recover().await?;
+            let head = log.claim(&self.ctx.origins.fence, (partition, &buffer.identity)).await?;
             let stored = buffer.identity.position(&head.position);
             let records =
                 buffer.records.iter().filter(|record| record.offset >= stored || buffer.is_redrive);

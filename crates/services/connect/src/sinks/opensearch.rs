@@ -15,8 +15,10 @@
 
 mod actions;
 mod api;
+mod claims;
 mod cuts;
 mod document_ids;
+mod record_removal;
 mod sweep;
 mod unchanged_values;
 
@@ -28,18 +30,22 @@ use futures_util::future::BoxFuture;
 use keld_env::{Clock, Monotonic};
 use keld_pipes::change_event::SnapshotMark;
 use keld_pipes::postgres::OLD_KEY;
+use keld_pipes::replay::RowIdentity;
 use keld_pipes::{Item, Kind, Payload, RecordKind, Setting, SettingType, timestamps};
+use keld_tables::RecordPositions;
 use keld_transport::https::{Endpoint, HttpResponse, Request};
-use keld_types::TopicPartition;
+use keld_types::{TopicName, TopicPartition};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use self::actions::{Action, DocumentName, Operation};
 use self::api::{SearchApi, url_of};
+use self::claims::Claims;
+pub(crate) use self::claims::probe;
 use self::cuts::Cuts;
 use self::document_ids::{DocumentIds, IdMode, Target};
 use self::sweep::{Progress, Sweep};
-use self::unchanged_values::{fill, request_snapshot};
+use self::unchanged_values::{fill, first_waiting, request_snapshot};
 use super::http::{HEADER, endpoint, head, retriable, summary, value};
 use crate::connector_traits::{
     Batch, Review, Sink, SinkContext, SinkFuture, SinkKind, WriteOutcome,
@@ -126,6 +132,7 @@ type Refused = Vec<(usize, String)>;
 
 struct OpenSearchSink {
     api: SearchApi,
+    claims: Claims,
     indexer: Indexer,
     partitions: BTreeMap<TopicPartition, PartitionState>,
 }
@@ -176,7 +183,8 @@ fn open(ctx: SinkContext) -> SinkFuture {
             data_streams: BTreeSet::new(),
         };
         let api = SearchApi::new(ctx);
-        Ok(Box::new(OpenSearchSink { api, indexer, partitions: BTreeMap::new() }) as Box<dyn Sink>)
+        let (claims, partitions) = (Claims::default(), BTreeMap::new());
+        Ok(Box::new(OpenSearchSink { api, claims, indexer, partitions }) as Box<dyn Sink>)
     })
 }
 
@@ -406,6 +414,7 @@ impl Indexer {
 
 impl OpenSearchSink {
     async fn write_batch(&mut self, batch: &Batch) -> Result<WriteOutcome, PipeError> {
+        Box::pin(self.claims.check(&mut self.api, claims::WRITING_INTERVAL)).await?;
         let state = self.partitions.entry(batch.partition.clone()).or_default();
         let ids = match &mut state.ids {
             Some(ids) => ids,
@@ -416,6 +425,13 @@ impl OpenSearchSink {
 
         let mut items = &batch.items[..];
         let mut deferred = None;
+        if ids.keeps_rows()
+            && let Some(position) =
+                Box::pin(first_waiting(&self.api.ctx, &batch.partition, items)).await?
+        {
+            deferred = Some((position, AWAITS_VALUES.to_owned()));
+            items = &items[..position];
+        }
         loop {
             let mut cuts = state.cuts.clone();
             let (mut actions, mut refused) = self.indexer.actions(ids, &mut cuts, items);
@@ -483,6 +499,7 @@ impl OpenSearchSink {
                 };
 
                 while cut.is_pending && self.indexer.clock.monotonic() < deadline {
+                    Box::pin(self.claims.check(&mut self.api, claims::WRITING_INTERVAL)).await?;
                     match sweep.next(&mut self.api, ids).await? {
                         Progress::Waiting => break,
                         Progress::Done => cut.is_pending = false,
@@ -518,6 +535,21 @@ impl Sink for OpenSearchSink {
         self.partitions.retain(|partition, _| !partitions.contains(partition));
     }
 
+    fn row_identity<'a>(
+        &'a mut self,
+        topic: &'a TopicName,
+    ) -> BoxFuture<'a, Result<RowIdentity, PipeError>> {
+        Box::pin(self.identify_rows(topic))
+    }
+
+    fn remove_records<'a>(
+        &'a mut self,
+        topic: &'a TopicName,
+        records: RecordPositions,
+    ) -> BoxFuture<'a, Result<(), PipeError>> {
+        Box::pin(self.delete_documents(topic, records))
+    }
+
     fn follows_snapshots(&self) -> bool {
         self.api.ctx.pipe.keeps_rows()
     }
@@ -530,13 +562,18 @@ impl Sink for OpenSearchSink {
 
     fn review(&mut self) -> BoxFuture<'_, Result<Review, PipeError>> {
         Box::pin(async move {
+            if !self.partitions.is_empty()
+                && let Err(error) = self.claims.check_idle(&mut self.api).await
+            {
+                return Err(error.context(&self.indexer.url));
+            }
             let swept = self.sweep().await.map_err(|error| {
                 error.context(format!(
                     "{}: cannot delete the documents of removed rows",
                     self.indexer.url
                 ))
             });
-            swept.map(|()| Review::default())
+            swept.map(|()| Review { warning: self.claims.warning(&self.api), ..Review::default() })
         })
     }
 }

@@ -34,11 +34,13 @@ use keld_env::{Env, Monotonic};
 use keld_pipes::change_event::SnapshotMark;
 use keld_pipes::postgres::literal;
 use keld_pipes::postgres_upsert::{TargetTable, ValueRules, new_table};
+use keld_pipes::replay::RowIdentity;
 use keld_pipes::{Item, Pipe, PipeDirection, TableStatuses};
 use keld_types::{GroupId, Offset, TopicName, TopicPartition};
 use serde_json::{Value, json};
 
 use self::bisection::Insertion;
+pub(crate) use self::bookkeeping::probe;
 use self::copy_state::LockedCopy;
 pub(crate) use self::ordered::open_ordered;
 use self::own_tables::TableRules;
@@ -298,6 +300,9 @@ impl PostgresSink {
             }
             _ => (0, Value::Null),
         };
+        if next == 0 {
+            self.check_term(connection).await?;
+        }
         if self.written.get(&batch.partition).is_some_and(|written| next < *written) {
             connection.rows("ROLLBACK").await?;
             self.written.insert(batch.partition.clone(), next);
@@ -432,6 +437,20 @@ impl Sink for PostgresSink {
             let found = self.target(&mut connection, topic, &[]).await;
             self.release(connection, found.is_ok());
             Ok(found?.map(|(_, target)| target.keys))
+        })
+    }
+
+    fn row_identity<'a>(
+        &'a mut self,
+        topic: &'a TopicName,
+    ) -> BoxFuture<'a, Result<RowIdentity, PipeError>> {
+        Box::pin(async move {
+            Ok(match self.key_columns(topic).await? {
+                // The table does not exist yet, and will get the record key as its primary key.
+                None => RowIdentity::Key,
+                Some(columns) if columns.is_empty() => RowIdentity::Unremovable,
+                Some(columns) => RowIdentity::Columns(columns),
+            })
         })
     }
 

@@ -10,6 +10,7 @@
 //! Records and the position are written in one transaction. The LSN is confirmed to the server afterwards.
 
 mod checkpoint;
+mod claims;
 pub(crate) mod cleanup;
 mod ddl_event_trigger;
 mod descriptions;
@@ -199,6 +200,7 @@ impl<'a> Session<'a> {
             tables: options.list("tables").map(str::to_owned).collect(),
             is_adopted: false,
             is_by_root: options.text("partitions") == "root",
+            claim: ctx.fence.claim("").unwrap_or_default(),
         };
         let mut control = PgConnection::open(env, &config, false).await?;
         CONTROL_SETTINGS.into_iter().for_each(|setting| control.set_local(setting));
@@ -214,6 +216,7 @@ impl<'a> Session<'a> {
         let (slot, claim) =
             Slot::resolve(&mut control, &mut replication, &mut checkpoint, &owner).await?;
         drop(replication);
+        Box::pin(claims::store_claim(ctx, &mut control, &slot.name, &owner)).await?;
         let mut publications =
             Publications::open(&mut control, &mut checkpoint, &slot.name, owner).await?;
         let claim = SlotClaim { publications: publications.created(&mut control).await?, ..claim };

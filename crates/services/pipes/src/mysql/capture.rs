@@ -64,6 +64,8 @@ pub struct BinlogCapture {
     pub row_counts: BTreeMap<String, usize>,
     /// The declared columns of the tables, as of `position`. The caller sets them at a snapshot.
     pub definitions: BTreeMap<String, TableDefinition>,
+    /// The records of a partly written transaction that have arrived again, until the caller takes them.
+    pub replayed: Vec<Item>,
     charsets: BTreeMap<usize, String>,
     server: u64,
     file: String,
@@ -135,6 +137,7 @@ impl BinlogCapture {
             are_dependencies_stale: false,
             row_counts: BTreeMap::new(),
             definitions: BTreeMap::new(),
+            replayed: Vec::new(),
             charsets,
             server,
             file: String::new(),
@@ -291,6 +294,13 @@ impl BinlogCapture {
                 if is_new {
                     self.follow_parent(open, (*id, *operation), rows);
                     self.rows(open, event, (*id, *operation, *columns), rows, now_ms);
+                } else if open.written < u64::MAX
+                    && let Some((table, Some(logged))) = open.maps.get(id)
+                    && logged.len() == *columns
+                {
+                    let builder = self.builder(table, &open.gtid_text, event, now_ms);
+                    let items = RowDecoder::new(logged, rows).records(*operation, &builder);
+                    self.replayed.extend(items.unwrap_or_default());
                 }
                 false
             }

@@ -6,6 +6,7 @@ use serde_json::Value;
 use super::MySqlFlavor;
 use super::column_types::ColumnDefinition;
 use crate::change_event::LiteralColumns;
+use crate::json_text::{write_text, write_value};
 use crate::pipe_record::{Item, Payload};
 use crate::postgres::{NEW_KEY, OLD_KEY, topic_name};
 
@@ -36,10 +37,9 @@ impl EncodedRow {
                 if out.len() > 1 {
                     out.push(b',');
                 }
-                // Writing to memory does not fail.
-                serde_json::to_writer(&mut out, &column.name).ok();
+                write_text(&mut out, &column.name);
                 out.push(b':');
-                serde_json::to_writer(&mut out, value).ok();
+                write_value(&mut out, value);
             }
             out.push(b'}');
             out

@@ -68,6 +68,21 @@ fn a_transaction_gives_records_and_advances_the_position() {
 }
 
 #[test]
+fn the_written_part_of_a_transaction_is_replayed_and_not_written_again() {
+    let (_, mut capture) = decode(events());
+    for (written_events, replayed) in [(Some(3), 1), (None, 0)] {
+        capture.position.last.as_mut().expect("a transaction").events = written_events;
+        capture.connect(&capture.position.seen()).expect("the same server");
+        let mut reader = EventReader::new(MySqlFlavor::MySql);
+        for event in events() {
+            capture.take(&reader.read(event.into()).expect("an event"), 1).expect("taken");
+        }
+        assert_eq!(std::mem::take(&mut capture.replayed).len(), replayed);
+        assert_eq!(capture.take_batch().items, []);
+    }
+}
+
+#[test]
 fn damaged_events_do_not_panic_and_a_cut_row_requests_a_snapshot() {
     let whole = events();
     for (number, event) in whole.iter().enumerate() {

@@ -148,6 +148,8 @@ pub struct WalReader {
     idle_lsn: u64,
     must_confirm: bool,
     deferrable_tables: BTreeSet<u32>,
+    /// The records of a partly written transaction that have arrived again, until the caller takes them.
+    pub replayed: Vec<Item>,
 }
 
 /// Reads the LSN that follows the type byte of a message.
@@ -295,6 +297,9 @@ impl WalReader {
             }
         }
         if transaction.received <= transaction.written {
+            if transaction.written < u64::MAX {
+                self.replayed.extend(items);
+            }
             return Ok(None);
         }
 

@@ -27,6 +27,8 @@ pub trait PipeUser {
     fn configures(&self, topic: &str) -> bool;
     /// Whether the user may use the transactional ID of `pipe` on `worker`, as `keld pipe run` does.
     fn runs(&self, pipe: &str, worker: &str) -> bool;
+    /// Whether the user may commit the offsets of `pipe`, as `keld pipe run` does.
+    fn commits(&self, pipe: &str) -> bool;
 }
 
 impl State {
@@ -82,6 +84,10 @@ impl State {
             }
             // The owner of a deleted pipe can still reset it.
             ("progress", Some(_)) if is_stored || self.former_owners.contains_key(pipe) => {
+                self.check_owned(pipe, user.principal())
+            }
+            // These decide no more than the offsets of a `keld pipe run` do.
+            ("progress" | "checkpoints", Some(_)) if pipe == name && user.commits(pipe) => {
                 self.check_owned(pipe, user.principal())
             }
             ("pipe" | "status" | "gap" | "resync" | "checkpoints", None) => {
@@ -153,7 +159,10 @@ impl State {
             | Change::StandaloneStarts(..)
             | Change::ImportGeneration(..)
             | Change::LetterKey { .. }
-            | Change::Origin(..)
+            | Change::Replay { .. }
+            | Change::Origins(_)
+            | Change::Term(_)
+            | Change::Depose(_)
             | Change::ClassTopic(..)
             | Change::Classes(_) => Ok(()),
         }

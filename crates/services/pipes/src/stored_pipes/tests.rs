@@ -192,6 +192,10 @@ impl PipeUser for Tenant {
     fn runs(&self, pipe: &str, _worker: &str) -> bool {
         pipe == "local"
     }
+
+    fn commits(&self, pipe: &str) -> bool {
+        pipe == "local"
+    }
 }
 
 /// Bob's pipe `b`, Anna's `a` from before the grants for files, and the ownerless `c`.
@@ -234,6 +238,9 @@ fn a_tenant_writes_only_the_records_of_her_own_pipes() {
         ("status/b/1", None, false),
         ("checkpoints/b", None, false),
         ("checkpoints/new", Some("{}"), false),
+        ("checkpoints/local", Some("{}"), true),
+        ("progress/new", Some("{}"), false),
+        ("progress/local", Some("{}"), true),
         ("gap/b/t", Some("{}"), false),
         ("resync/b/t", Some("1"), false),
         ("classes", None, false),

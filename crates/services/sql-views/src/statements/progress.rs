@@ -139,6 +139,7 @@ pub async fn show_views(context: &Arc<StatementContext>, is_extended: bool) -> R
     for view in definitions.values().filter_map(|definition| definition.view.as_ref()) {
         statuses.add_committed_counts(context, &view.application).await;
     }
+    let is_standby = Box::pin(crate::lineage::is_standby(context)).await == Ok(true);
     let mut views = Vec::new();
     for (name, definition) in definitions {
         if let Some(view) = &definition.view {
@@ -157,7 +158,13 @@ pub async fn show_views(context: &Arc<StatementContext>, is_extended: bool) -> R
                 caveats: statuses.caveats(view, now_ms),
                 late: statuses.late(&view.application),
                 bad_records: statuses.bad_records(&view.application, now_ms),
-                runners: statuses.live(&view.application, now_ms),
+                // The statuses of a standby are those of the other cluster's servers.
+                runners: if is_standby {
+                    Vec::new()
+                } else {
+                    statuses.live(&view.application, now_ms)
+                },
+                is_standby,
             });
         }
     }
@@ -252,12 +259,14 @@ struct ViewRow<'v> {
     late: Option<u64>,
     bad_records: Option<u64>,
     runners: Vec<&'v Status>,
+    is_standby: bool,
 }
 
 impl ViewRow<'_> {
     fn state(&self) -> &'static str {
         match &self.runners[..] {
             _ if self.view.is_dropped => "dropping",
+            _ if self.is_standby => "standby",
             _ if self.view.paused_by.is_some() => "paused",
             _ if is_replacing(self.view) => "replacing",
             [] if self.view.refresh_ms != Some(0) => "no server",

@@ -145,8 +145,14 @@ async fn adopt_topics(context: &StatementContext, current: &mut Stored) -> Resul
     for (topic, (id, lineage)) in successors {
         view.topic_ids.insert(topic.clone(), id.to_string());
         let is_consumed = consumed_inputs(view).contains(topic.as_str());
+        if lineage == Lineage::Mirrored {
+            // The view has its offsets, unless it had committed none.
+            continue;
+        }
         if lineage != Lineage::Undeleted && (is_consumed || topic == *name) {
-            restored = Some(format!("topic {topic} was restored from a backup"));
+            restored = Some(format!(
+                "topic {topic} was restored from a backup, or failed over without a cut"
+            ));
         }
         if is_consumed && lineage == Lineage::Emptied {
             view.input_starts.insert(topic.clone(), -1);

@@ -62,6 +62,12 @@ impl Table {
         self.property(SOURCE_SNAPSHOT).and_then(SourceSnapshot::parse).unwrap_or_default().id
     }
 
+    /// The names of the properties with the offsets of one pipe, which are `prefix` and a number.
+    pub fn offset_properties<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a str> {
+        let names = self.document.properties.keys().map(String::as_str);
+        names.filter(move |it| it.strip_prefix(prefix).is_some_and(|it| it.parse::<u32>().is_ok()))
+    }
+
     /// Whether another engine has undone Keld's last commit.
     pub fn is_rolled_back(&self) -> bool {
         self.rollback != Rollback::None

@@ -79,6 +79,7 @@ impl<'a> OrderedWriter<'a> {
             let identity = PartitionIdentity::new(&partition, topic_id, &self.ctx.origins);
             let mut commit = committed.remove(&partition).and_then(Result::ok);
             if let Some(commit) = &mut commit {
+                pipe_progress::take_tag(commit);
                 Box::pin(follow_truncation(job, &self.ctx.origins, &partition, commit)).await?;
             }
 

@@ -53,6 +53,17 @@ impl Catalog {
         Ok(Self::connect(settings, topic, false).await?.0)
     }
 
+    /// Loads a topic's table, unless the REST catalog has none yet.
+    pub(super) async fn probe(settings: &Arc<Settings>, topic: &str) -> Result<(), PipeError> {
+        if let Some(catalog) = &settings.catalog
+            && RestTable::new(catalog, topic).find(&catalog.names, topic).await?.is_none()
+        {
+            return Ok(());
+        }
+        let mut catalog = Self::open_to_read(settings, topic).await?;
+        catalog.current_with(ManifestScope::Recent).await.map(drop)
+    }
+
     /// Opens the table's store. Also returns the REST catalog's version of the table.
     async fn connect(
         settings: &Arc<Settings>,
@@ -165,6 +176,11 @@ impl Catalog {
         mut table: Table,
         scope: ManifestScope,
     ) -> Result<Arc<Table>, PipeError> {
+        // Each commit replaces a version that was loaded, and a claim is a new version.
+        let (name, found) = self.settings.term_property(&table);
+        let release = || format!("remove the property {name} of {}", table.location());
+        self.settings.fence.check(found, release).await?;
+
         let earlier = self.cached.as_deref();
         if !earlier.is_some_and(|earlier| table.reuse_manifest_list(earlier))
             && let Some(path) = table.list_path()

@@ -168,12 +168,24 @@ impl Compactor<'_> {
         files: &[DataFile],
         change: &mut TableChange,
     ) -> Result<Result<(), TableError>, PipeError> {
+        self.rewrite_without(files, &[], change).await
+    }
+
+    /// Like [`Self::rewrite`], and leaves out the rows at the positions `dropped` of each file.
+    pub(super) async fn rewrite_without(
+        &self,
+        files: &[DataFile],
+        dropped: &[u32],
+        change: &mut TableChange,
+    ) -> Result<Result<(), TableError>, PipeError> {
         let Catalog { settings, store, .. } = &*self.catalog;
         let projection = Projection::all(change.base.schema());
         let mut rewriter = FileRewriter::new(change.base.schema(), &change.schema)?;
         for file in files {
-            let (parts, deleted) =
-                (store.fetch(file, &projection).await?, self.index.deleted(file));
+            let parts = store.fetch(file, &projection).await?;
+            let mut deleted = self.index.deleted(file);
+            deleted.extend(dropped);
+            deleted.sort_unstable();
             change.removed.insert(file.path.clone());
             let file = file.clone();
             let add = move || rewriter.add(&file, &parts, &deleted).map(|()| rewriter);

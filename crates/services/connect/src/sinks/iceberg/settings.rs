@@ -17,10 +17,12 @@ use super::cloud_store;
 use super::rest_client::RestClient;
 use super::storage::{self, Storage};
 use super::table_names::{TOPIC_PROPERTY, TableNames};
+use crate::connector_traits::SinkContext;
 use crate::pipe_context::group_id;
 use crate::pipe_error::PipeError;
 use crate::secret_sources::SecretSources;
 use crate::sinks::ISOLATE_TABLES;
+use crate::term_fence::TermFence;
 use crate::worker_context::{AllowedDirectories, CA_CERTIFICATES};
 
 pub(super) const KIND: Kind = Kind {
@@ -221,6 +223,7 @@ pub(super) struct Settings {
     pub(super) history_ms: Option<i64>,
     pub(super) storage: Storage,
     pub(super) catalog: Option<CatalogSettings>,
+    pub(super) fence: TermFence,
 }
 
 /// A REST catalog, and the names of the pipe's tables in it.
@@ -316,7 +319,15 @@ impl Settings {
                 true => Some(CatalogSettings::new(env, options, tls, from).await?),
                 false => None,
             },
+            fence: TermFence::default(),
         })
+    }
+
+    /// The settings of a sink on a node.
+    pub(super) async fn of(ctx: &SinkContext) -> Result<Self, PipeError> {
+        let tls = ctx.worker.outbound_tls(&ctx.options)?;
+        let settings = Self::new(&ctx.worker.env, &ctx.worker.folders, tls, &ctx.pipe).await?;
+        Ok(Self { fence: ctx.origins.fence.clone(), ..settings })
     }
 
     /// Like [`Self::new`], for a command that has the user's own access to files.
@@ -346,6 +357,19 @@ impl Settings {
     /// The table property that says that this pipe writes `topic`.
     pub(super) fn topic_property(&self, topic: &str) -> (String, String) {
         (format!("{}{TOPIC_PROPERTY}", self.offset_prefix), topic.to_owned())
+    }
+
+    /// The name of the table property with the term of the pipe's cluster, and its value in `table`.
+    pub(super) fn term_property<'a>(&self, table: &'a Table) -> (String, &'a str) {
+        let name = format!("{}term", self.offset_prefix);
+        let found = table.property(&name).unwrap_or_default();
+        (name, found)
+    }
+
+    /// The property with which this cluster claims `table`, unless it has that or needs none.
+    pub(super) fn term_claim(&self, table: &Table) -> Option<(String, String)> {
+        let (name, found) = self.term_property(table);
+        Some((name, self.fence.claim(found)?))
     }
 
     /// Another topic that has `table`, so that `topic` must not be written to it.

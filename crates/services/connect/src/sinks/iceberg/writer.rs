@@ -18,6 +18,7 @@ use super::compaction::Compactor;
 use super::directory_commit;
 use super::obstacles::{Missing, TableCheck};
 use super::settings::Settings;
+use super::takeover::StoredPartition;
 use crate::input_tables::InputTables;
 use crate::pipe_error::PipeError;
 use crate::sink_positions::{PartitionIdentity, position_note};
@@ -51,6 +52,10 @@ impl PartitionBuffer {
     /// Returns 0 if they store none, or if the offset belongs to a deleted topic of the same name.
     fn committed(&self, table: &Table) -> i64 {
         self.identity.position(table.property(&self.property).unwrap_or_default())
+    }
+
+    fn at<'a>(&'a self, partition: &'a TopicPartition) -> StoredPartition<'a> {
+        StoredPartition { partition, identity: &self.identity, property: &self.property }
     }
 
     /// Starts again at the table's offset if the table has lost records that it had.
@@ -239,11 +244,11 @@ impl TableWriter {
 
     pub(super) async fn new_buffer(
         &mut self,
-        partition: i32,
+        partition: &TopicPartition,
         identity: PartitionIdentity,
         note: &str,
     ) -> Result<PartitionBuffer, PipeError> {
-        let property = format!("{}{partition}", self.settings.offset_prefix);
+        let property = format!("{}{}", self.settings.offset_prefix, partition.partition);
         let mut buffer = PartitionBuffer {
             stored: identity.position(note),
             identity,
@@ -261,6 +266,12 @@ impl TableWriter {
         if buffer.committed(&table) < buffer.stored {
             table = self.catalog.current().await?;
         }
+        for _ in 0..ATTEMPTS_MAX {
+            if !Box::pin(self.compactor().take_over(&table, buffer.at(partition))).await? {
+                break;
+            }
+            table = self.catalog.current().await?;
+        }
         buffer.next = buffer.committed(&table);
         buffer.detect_restore(&table, self.settings.rules.mode);
 
@@ -276,7 +287,7 @@ impl TableWriter {
         Ok(buffer)
     }
 
-    fn compactor(&mut self) -> Compactor<'_> {
+    pub(super) fn compactor(&mut self) -> Compactor<'_> {
         Compactor { catalog: &mut self.catalog, index: &mut self.index }
     }
 
@@ -310,6 +321,14 @@ impl TableWriter {
     ) -> Result<bool, PipeError> {
         let table = self.catalog.current().await?;
         self.checked_at = self.settings.env.clock.monotonic();
+        // A predecessor may have written the first rows since the partitions were assigned.
+        for (partition, buffer) in buffers.iter().filter(|_| self.settings.fence.term.number > 0) {
+            let mut compactor = Compactor { catalog: &mut self.catalog, index: &mut self.index };
+            if Box::pin(compactor.take_over(&table, buffer.at(partition))).await? {
+                return Ok(false);
+            }
+        }
+
         let (mut partitions, mut offsets) = (Vec::new(), BTreeMap::new());
         for buffer in buffers.values_mut() {
             buffer.detect_restore(&table, self.settings.rules.mode);
@@ -360,6 +379,7 @@ impl TableWriter {
             }
         };
         change.properties.extend(offsets.clone().into_iter().chain(self.claim(&table)));
+        change.properties.extend(self.settings.term_claim(&table));
         let token = self.settings.token();
         let (rows, encoded) = match rows {
             PendingRows::Upsert(set) => {

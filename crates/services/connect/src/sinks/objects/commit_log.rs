@@ -23,7 +23,9 @@ use serde::{Deserialize, Serialize};
 
 use super::ATTEMPTS_MAX;
 use crate::pipe_error::PipeError;
+use crate::sink_positions::{PartitionIdentity, position_note};
 use crate::source_offsets::to_value;
+use crate::term_fence::TermFence;
 
 /// The directory of all commits. Query engines skip names that start with an underscore.
 pub(super) const ROOT: &str = "_keld";
@@ -34,6 +36,9 @@ pub(super) type OutputFile = (String, Vec<u8>);
 #[derive(Serialize, Deserialize)]
 struct Header {
     position: String,
+    /// The term of the pipe's cluster, once one has taken over.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    claim: String,
     /// The path and the size in bytes of each unpublished file.
     files: Vec<(String, usize)>,
 }
@@ -44,6 +49,7 @@ pub(super) struct Head {
     number: u64,
     /// The topic's ID and the next offset, or empty before the first commit.
     pub(super) position: String,
+    pub(super) claim: String,
 }
 
 pub(super) struct CommitLog {
@@ -51,9 +57,10 @@ pub(super) struct CommitLog {
     directory: String,
 }
 
-fn encode(position: String, files: Vec<OutputFile>) -> Bytes {
+fn encode(position: String, claim: String, files: Vec<OutputFile>) -> Bytes {
     let sizes = files.iter().map(|(path, content)| (path.clone(), content.len())).collect();
-    let mut bytes = format!("{}\n", to_value(&Header { position, files: sizes })).into_bytes();
+    let mut bytes =
+        format!("{}\n", to_value(&Header { position, claim, files: sizes })).into_bytes();
     for (_, content) in files {
         bytes.extend(content);
     }
@@ -110,7 +117,7 @@ impl CommitLog {
             if !header.files.is_empty() {
                 numbers.push(number);
                 number = number.saturating_add(1);
-                let published = encode(header.position.clone(), Vec::new());
+                let published = encode(header.position.clone(), header.claim.clone(), Vec::new());
                 if !self.store.put_if_absent(&self.key(number), published).await? {
                     continue;
                 }
@@ -118,12 +125,37 @@ impl CommitLog {
             for earlier in numbers {
                 self.store.delete(&self.key(earlier)).await?;
             }
-            return Ok(Head { number, position: header.position });
+            return Ok(Head { number, position: header.position, claim: header.claim });
         }
-        Err(PipeError::unavailable(format!(
-            "{} keeps changing",
-            self.store.location(&self.directory)
-        )))
+        Err(PipeError::unavailable(format!("{} keeps changing", self.location())))
+    }
+
+    /// Like [`Self::recover`], but fails if a successor has claimed the partition, and otherwise
+    /// claims it. A stale commit has the number of the claim or a lower one, and so has no effect.
+    pub(super) async fn claim(
+        &self,
+        fence: &TermFence,
+        (partition, identity): (&TopicPartition, &PartitionIdentity),
+    ) -> Result<Head, PipeError> {
+        for _ in 0..ATTEMPTS_MAX {
+            let head = self.recover().await?;
+            let release = || format!("remove `claim` from the commits in {}", self.location());
+            fence.check(&head.claim, release).await?;
+            let Some(claim) = fence.claim(&head.claim) else { return Ok(head) };
+
+            let note = identity.before_failback(&head.position);
+            let note = note.as_deref().unwrap_or(&head.position);
+            if let Some(surplus) = identity.surplus(note) {
+                fence.report_surplus(partition, surplus).await?;
+            }
+            let position = position_note(&identity.topic_id, identity.position(note));
+            self.append(&Head { claim, ..head }, position, Vec::new()).await?;
+        }
+        Err(PipeError::unavailable(format!("{} keeps changing", self.location())))
+    }
+
+    fn location(&self) -> String {
+        self.store.location(&self.directory)
     }
 
     /// Tries to commit `files` after `head`, and publishes the newest commit. Returns false if that
@@ -135,7 +167,7 @@ impl CommitLog {
         files: Vec<OutputFile>,
     ) -> Result<bool, PipeError> {
         let key = self.key(head.number.saturating_add(1));
-        self.store.put_if_absent(&key, encode(position.clone(), files)).await?;
+        self.store.put_if_absent(&key, encode(position.clone(), head.claim.clone(), files)).await?;
         Ok(self.recover().await?.position == position)
     }
 }
@@ -169,7 +201,10 @@ mod tests {
             let stalled = log.recover().await.expect("no commit");
 
             // A writer dies after its commit, and before it has published anything.
-            store.put(&log.key(1), encode("id 5".into(), file("first"))).await.expect("stored");
+            store
+                .put(&log.key(1), encode("id 5".into(), String::new(), file("first")))
+                .await
+                .expect("stored");
             assert_eq!(log.append(&stalled, "id 7".into(), file("loser")).await, Ok(false));
             let head = log.recover().await.expect("a commit");
             assert_eq!(head.position, "id 5");

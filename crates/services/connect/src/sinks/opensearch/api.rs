@@ -1,8 +1,8 @@
-//! Sends the requests other than `_bulk`, which only unchanged values and sweeps need.
+//! Sends the requests other than `_bulk`, for claims, unchanged values and sweeps.
 
 use std::collections::BTreeMap;
 
-use keld_transport::https::{Endpoint, Request};
+use keld_transport::https::{Endpoint, HttpResponse, Request};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
@@ -33,13 +33,13 @@ impl SearchApi {
         Self { ctx, endpoints: BTreeMap::new() }
     }
 
-    /// Sends `body`, unless it is null. Returns `None` for status 404.
-    pub(super) async fn call<Response: DeserializeOwned>(
+    /// Sends `body`, unless it is null.
+    pub(super) async fn send(
         &mut self,
         method: &str,
         path: &str,
         body: &Value,
-    ) -> Result<Option<Response>, PipeError> {
+    ) -> Result<HttpResponse, PipeError> {
         let SinkContext { worker, options, .. } = &self.ctx;
         let target = match self.endpoints.get(path) {
             Some(known) => known.clone(),
@@ -57,13 +57,23 @@ impl SearchApi {
             answer_bytes_max: RESPONSE_BYTES_MAX,
             timeout: REQUEST_TIMEOUT,
         };
-        let answer = target.ask(request).await.map_err(PipeError::unavailable)?;
+        target.ask(request).await.map_err(PipeError::unavailable)
+    }
+
+    /// Like [`Self::send`], but parses the response. Returns `None` for status 404.
+    pub(super) async fn call<Response: DeserializeOwned>(
+        &mut self,
+        method: &str,
+        path: &str,
+        body: &Value,
+    ) -> Result<Option<Response>, PipeError> {
+        let answer = self.send(method, path, body).await?;
         match answer.status {
             200 => serde_json::from_slice(&answer.body).map(Some).map_err(|error| {
                 PipeError::config(format!("the response to {path} is not valid: {error}"))
             }),
             404 => Ok(None),
-            _ => Err(retriable(&answer, worker.env.clock.wall_ms()).context(path)),
+            _ => Err(retriable(&answer, self.ctx.worker.env.clock.wall_ms()).context(path)),
         }
     }
 }

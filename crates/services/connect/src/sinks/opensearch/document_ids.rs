@@ -2,6 +2,7 @@
 //! row, and a redelivered record only itself.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use keld_pipes::{FIRST_TOPIC_ID, Item, Options, RecordKind, Transform, lossless_text};
 use keld_types::TopicPartition;
@@ -9,7 +10,7 @@ use keld_types::TopicPartition;
 use crate::config_store::PipeStore;
 use crate::connector_traits::SinkContext;
 use crate::pipe_error::PipeError;
-use crate::sink_positions::PartitionIdentity;
+use crate::sink_positions::{PartitionIdentity, TopicOrigins};
 use crate::step_runner::is_compacted;
 
 /// The setting `sink.id`.
@@ -27,6 +28,7 @@ pub(super) struct DocumentIds {
     mode: IdMode,
     topic: String,
     identity: PartitionIdentity,
+    origins: Arc<TopicOrigins>,
     /// The ID of the topic whose documents lack it in theirs, with `sink.id=offset`.
     unnamed_topic_id: String,
     is_compacted: bool,
@@ -90,6 +92,7 @@ impl DocumentIds {
             mode,
             unnamed_topic_id: first_id.unwrap_or(&topic_id).to_owned(),
             identity: PartitionIdentity::new(partition, log_id, &ctx.origins),
+            origins: Arc::clone(&ctx.origins),
             is_compacted: mode == IdMode::Auto
                 && is_compacted(client, &topic).await.map_err(advise)?,
             has_new_keys: ctx.pipe.steps.iter().any(Transform::changes_key),
@@ -197,6 +200,10 @@ impl DocumentIds {
         if self.mode == IdMode::Auto || topic_id != self.unnamed_topic_id {
             id = format!("{id}-{topic_id}");
         }
+        // After a failback, the topic's own ID is also that of the records that it has lost.
+        if let term @ 2.. = self.origins.term_of(&self.topic, item.partition, item.offset) {
+            id = format!("{id}t{term}");
+        }
         Ok(Target { id, is_row: false })
     }
 }
@@ -223,7 +230,6 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::sink_positions::TopicOrigins;
 
     fn ids(mode: IdMode, topic_id: &str) -> DocumentIds {
         let partition = TopicPartition::new(TopicName::new("t"), PartitionIndex::new(0));

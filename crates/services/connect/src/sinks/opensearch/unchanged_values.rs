@@ -1,14 +1,18 @@
 //! Replaces the placeholders of unchanged TOAST values with the values in the stored documents.
 //!
 //! A key change is a delete and an insert, which may be in different partitions. The delete first
-//! copies the document to the new key, and the insert waits for that copy.
+//! copies the document to the new key, and the insert waits until the delete's offset is committed.
+//! A delete that is sent again could otherwise restore a copy that later changes have removed.
 //! If no document has the values, as when a row begins to match a `filter`, only a snapshot does.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use keld_pipes::Item;
 use keld_pipes::change_event::{LiteralColumns, ORDER, is_unchanged, payload, payload_mut};
+use keld_pipes::commit_order::RecordOrder;
 use keld_pipes::postgres::{HAS_UNCHANGED, NEW_KEY, OLD_KEY};
+use keld_record::Record;
+use keld_types::{Offset, TopicPartition};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -16,7 +20,11 @@ use super::actions::{Action, DocumentName, Operation};
 use super::api::SearchApi;
 use super::document_ids::DocumentIds;
 use crate::connector_traits::SinkContext;
+use crate::partition_scan::stored_item;
+use crate::pipe_context::group_id;
 use crate::pipe_error::PipeError;
+use crate::sink_progress::TopicEnds;
+use crate::sinks::http::value;
 
 /// The documents per request. Each has a large value, and the response has a size limit.
 const DOCUMENTS_MAX: usize = 20;
@@ -71,6 +79,33 @@ fn successor(action: &Action, item: &Item, ids: &DocumentIds) -> Option<Document
     }
     let id = ids.of_key(&item.topic, item.header(NEW_KEY.as_bytes())?);
     Some(DocumentName { id, index: action.document.index.clone() })
+}
+
+/// The position of the first key change in `items` whose delete another partition may yet send.
+pub(super) async fn first_waiting(
+    ctx: &SinkContext,
+    partition: &TopicPartition,
+    items: &[Item],
+) -> Result<Option<usize>, PipeError> {
+    let (client, group) = (&ctx.worker.client, group_id(&ctx.pipe));
+    for (position, item) in items.iter().enumerate() {
+        let is_moved = item.header(OLD_KEY.as_bytes()).is_some();
+        let Some(order) = is_moved.then(|| RecordOrder::numbered(item)).flatten() else { continue };
+        if unchanged_columns(&value(item), item).is_empty() {
+            continue;
+        }
+
+        let is_earlier = |record: &Record| {
+            let other = RecordOrder::numbered(&stored_item(partition, record.clone()));
+            other.is_some_and(|it| it < order)
+        };
+        let own = [(partition.clone(), Offset::new(i64::MAX))].into();
+        let mut ends = TopicEnds::of(client, &partition.topic).await?;
+        if !ends.are_passed(client, &group, own, is_earlier).await? {
+            return Ok(Some(position));
+        }
+    }
+    Ok(None)
 }
 
 /// Completes the `actions` for `items`. Removes those whose values no document has, and returns

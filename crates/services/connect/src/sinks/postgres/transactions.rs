@@ -94,6 +94,9 @@ impl PostgresSink {
         let name = literal(&format!("keld pipe {}", self.pipe));
         connection.rows(&format!("BEGIN; SELECT pg_advisory_xact_lock(hashtext({name}))")).await?;
         let stored = self.stored_offsets(&mut connection).await?;
+        if stored.values().any(|next| *next == 0) {
+            self.check_term(&mut connection).await?;
+        }
         if stored != self.written {
             return Err(PipeError::unavailable(
                 "keld_offsets has changed: the database was restored, or another pipe has this name",

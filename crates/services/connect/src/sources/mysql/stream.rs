@@ -90,6 +90,10 @@ impl Session<'_> {
                 silence = Duration::ZERO;
                 self.checkpoint.capture.take(&event, clock.wall_ms())?;
             }
+            if !self.checkpoint.capture.replayed.is_empty() {
+                let items = std::mem::take(&mut self.checkpoint.capture.replayed);
+                Box::pin(ctx.writer.rehearse(&self.checkpoint.descriptions, items)).await?;
+            }
 
             let is_between = self.checkpoint.capture.is_between_transactions();
             if is_between && self.checkpoint.capture.are_dependencies_stale {

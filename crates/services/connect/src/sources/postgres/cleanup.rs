@@ -2,17 +2,22 @@
 
 use std::time::Duration;
 
-use keld_client::{Client, ClientError};
-use keld_env::Env;
+use keld_client::{Admin, Client, ClientError};
+use keld_env::{Env, Monotonic};
+use keld_pipes::PIPE_ID_PREFIX;
 use keld_pipes::postgres::{identifier, literal};
 use keld_transport::timer;
+use keld_types::GroupId;
 
 use super::checkpoint::StoredState;
-use super::slot::{OwnerLabel, ServerIdentity, Slot, companion_name, default_name};
+use super::slot::{
+    OwnerLabel, ServerIdentity, Slot, companion_name, default_name, snapshot_prefix,
+};
 use super::system_catalogs;
+use crate::config_store::PipeStore;
 use crate::pipe_error::PipeError;
 use crate::postgres::{PgConfig, PgConnection};
-use crate::source_offsets;
+use crate::{source_offsets, term_fence};
 
 /// How long to wait for a node to stop the deleted pipe and release its slot.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
@@ -22,8 +27,9 @@ const STOP_POLL: Duration = Duration::from_millis(100);
 const OBJECT_IN_USE: &str = "55006";
 
 /// The replication slot and publications that a `postgres` source has recorded as its own.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct OwnedObjects {
+    client: Client,
     pipe: String,
     pub(crate) slot: String,
     /// The server and database of the slot. Earlier releases did not store them.
@@ -42,7 +48,7 @@ impl OwnedObjects {
         let StoredState { position, source } = StoredState::parse(&stored)?;
         let slot = source.slot.or_else(|| position.map(|_| default_name(pipe)));
         let (pipe, server, publications) = (pipe.to_owned(), source.server, source.publications);
-        Ok(slot.map(|slot| Self { pipe, slot, server, publications }))
+        Ok(slot.map(|slot| Self { client: client.clone(), pipe, slot, server, publications }))
     }
 
     /// Returns the SQL statements with which an administrator drops the source's replication slot,
@@ -83,7 +89,32 @@ impl OwnedObjects {
                 "slot {} now belongs to pipe {}",
                 self.slot, label.pipe
             ))),
+            Some(label) if self.is_taken_over(&label).await? => Err(PipeError::config(format!(
+                "slot {} now belongs to the cluster that has taken over the pipe",
+                self.slot
+            ))),
             _ => Ok(connection),
+        }
+    }
+
+    async fn is_taken_over(&self, label: &OwnerLabel) -> Result<bool, PipeError> {
+        let Some(found) = term_fence::parse(&label.claim) else { return Ok(false) };
+        let mut store = PipeStore::without_statuses(&self.client);
+        Box::pin(store.catch_up(Duration::ZERO)).await?;
+        let cluster = self.client.metadata().cluster_id.clone().unwrap_or_default();
+        Ok(store.state().term.is_replaced_by(&cluster, &found))
+    }
+
+    /// Waits until no node runs the deleted pipe, which would create its objects again. It releases
+    /// the slot earlier, for example for a snapshot. A user who may not see its group does not wait.
+    async fn await_stop(&self, env: &Env, deadline: Monotonic) {
+        let group = [GroupId::new(format!("{PIPE_ID_PREFIX}{}", self.pipe))];
+        let admin = Admin::new(self.client.clone());
+        while let Ok(described) = Box::pin(admin.describe_groups(&group)).await
+            && described.values().flatten().any(|it| !it.members.is_empty())
+            && env.clock.monotonic() < deadline
+        {
+            timer::sleep(&*env.clock, STOP_POLL).await;
         }
     }
 
@@ -101,12 +132,24 @@ impl OwnedObjects {
             literal(&self.slot)
         );
         let deadline = env.clock.monotonic() + STOP_TIMEOUT;
+        self.await_stop(env, deadline).await;
         while let Err(error) = connection.attempt(&drop_slot).await? {
             if error.sqlstate() != OBJECT_IN_USE || env.clock.monotonic() >= deadline {
                 return Err(error);
             }
             timer::sleep(&*env.clock, STOP_POLL).await;
         }
+
+        // The server drops a temporary slot only once it notices that the connection has closed.
+        let temporary = format!(
+            "SELECT 1 FROM pg_replication_slots WHERE strpos(slot_name::text, {}) = 1 \
+             AND database = current_database()",
+            literal(&snapshot_prefix(&self.pipe))
+        );
+        while !connection.rows(&temporary).await?.is_empty() && env.clock.monotonic() < deadline {
+            timer::sleep(&*env.clock, STOP_POLL).await;
+        }
+
         let (mut kept, mut is_managed) = (None, false);
         // The comments decide, because an administrator may have replaced a publication meanwhile.
         for name in [self.slot.clone(), companion_name(&self.slot, "inserts")] {

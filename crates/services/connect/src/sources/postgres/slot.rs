@@ -61,6 +61,11 @@ fn hashed(name: &str, seed: &str) -> String {
     format!("{name:.44}_{hash}")
 }
 
+/// The start of the names of a pipe's temporary slots.
+pub(super) fn snapshot_prefix(pipe: &str) -> String {
+    hashed("keld_snapshot", pipe)
+}
+
 /// Returns the name `SLOT-SUFFIX` for a database object that belongs to the same pipe as the
 /// replication slot. No slot name has a hyphen, so it cannot collide with another pipe's slot name.
 pub(super) fn companion_name(slot: &str, suffix: &str) -> String {
@@ -69,7 +74,7 @@ pub(super) fn companion_name(slot: &str, suffix: &str) -> String {
 }
 
 /// The SQL `COMMENT` that marks a publication as managed by a pipe.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(super) struct OwnerLabel {
     #[serde(rename = "keld.pipe")]
     pub(super) pipe: String,
@@ -85,11 +90,25 @@ pub(super) struct OwnerLabel {
     /// Whether the pipe had `source.partitions=root` when the publication was created.
     #[serde(default, rename = "root", skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_by_root: bool,
+    /// The term of the pipe's cluster, once one has taken over.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(super) claim: String,
 }
 
 impl OwnerLabel {
     pub(super) fn parse(comment: &str) -> Option<Self> {
         serde_json::from_str(comment).ok()
+    }
+
+    /// Fails if this label of `slot` says that a successor has taken over the pipe of `ctx`.
+    pub(super) async fn check_claim(
+        &self,
+        ctx: &SourceContext,
+        slot: &str,
+    ) -> Result<(), PipeError> {
+        let claim = if self.pipe == ctx.pipe.name { &self.claim } else { "" };
+        let inserts = companion_name(slot, "inserts");
+        ctx.fence.check(claim, || format!("drop the publications {slot} and \"{inserts}\"")).await
     }
 
     /// Returns the SQL `COMMENT` statement that marks `publication` as managed by this pipe.
@@ -179,6 +198,9 @@ impl Slot {
         for name in [claimed.clone().unwrap_or(default), unique.clone()] {
             let is_claimed = claimed.as_ref() == Some(&name);
             let label = Self::label(control, &name).await?;
+            if let Some(label) = &label {
+                label.check_claim(checkpoint.ctx, &name).await?;
+            }
             let is_own = label.as_ref().map(|label| {
                 label.pipe == owner.pipe && (label.cluster == owner.cluster || is_claimed)
             });
@@ -321,7 +343,8 @@ impl SlotSnapshot {
         ctx: &SourceContext,
         config: &PgConfig,
     ) -> Result<Self, PipeError> {
-        let slot = format!("keld_snapshot_{:016x} TEMPORARY", ctx.worker.env.random.next_u64());
+        let random = ctx.worker.env.random.next_u64();
+        let slot = format!("{}_{random:016x} TEMPORARY", snapshot_prefix(&ctx.pipe.name));
         Self::export(ctx, config, &slot).await
     }
 

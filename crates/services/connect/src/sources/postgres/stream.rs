@@ -8,7 +8,7 @@ use keld_pipes::postgres::{
 };
 use keld_transport::timer;
 
-use super::slot::{RESTORED, wal_end};
+use super::slot::{RESTORED, Slot, wal_end};
 use super::{BYTES_MAX, ITEMS_MAX, Session, generated_columns, system_catalogs};
 use crate::pipe_error::PipeError;
 use crate::postgres::{CopyData, PgConnection};
@@ -167,6 +167,10 @@ impl Session<'_> {
         let message =
             WalMessage { content: &data.content, oversized_bytes: data.oversized_bytes, now_ms };
         let effect = reader.receive(&mut self.changes, message, &|oid| checkpoint.unread_rows(oid));
+        if !reader.replayed.is_empty() {
+            let items = std::mem::take(&mut reader.replayed);
+            Box::pin(checkpoint.ctx.writer.rehearse(&checkpoint.tables, items)).await?;
+        }
 
         match effect {
             Ok(None) => {}
@@ -223,6 +227,9 @@ impl Session<'_> {
         let position = self.checkpoint.position.unwrap_or_default();
         let mut reader = WalReader::new(position, expected, end_lsn);
         let mut connection = self.start_replication(reader.start_lsn()).await?;
+        if let Some(label) = Slot::label(&mut self.control, &self.slot.name).await? {
+            label.check_claim(self.checkpoint.ctx, &self.slot.name).await?;
+        }
 
         let mut heard_at = clock.monotonic();
         let mut tick = heard_at + TICK_MIN;

@@ -45,7 +45,8 @@ fn failed(error: impl std::fmt::Display) -> SqlError {
 impl DiskRows {
     pub(super) fn create(directory: &Path) -> Result<Self> {
         let (path, lock) = claim(directory).map_err(failed)?;
-        let builder = Database::builder(&path).cache_size(CACHE_BYTES).worker_threads(1);
+        // Only a worker seals a full memtable, so it would grow while a single one compacts.
+        let builder = Database::builder(&path).cache_size(CACHE_BYTES).worker_threads(2);
         let database = builder.temporary(true).open().map_err(failed)?;
         let options = || KeyspaceCreateOptions::default().manual_journal_persist(true);
         let keyspace = database.keyspace("rows", options).map_err(failed)?;

@@ -66,8 +66,8 @@ impl ViewTask {
             return Ok(());
         }
         Err(ErrorKind::Data.error(format!(
-            "the view was restored from a backup, so it may lack or repeat the changes around that \
-             time. To continue with its rows, {}. To compute it from the records that are left, run {}",
+            "the view was restored from a backup, or failed over without a cut, so it may lack or repeat \
+             the changes around that time. To continue with its rows, {}. To compute it from the records that are left, run {}",
             self.way_to_set("lost_records = 'accept'"),
             rebuild_statement(&self.name, &self.view)
         )))

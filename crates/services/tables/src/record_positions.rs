@@ -1,0 +1,55 @@
+//! Finds the rows of certain records in a table's data files, so that a replay can remove them.
+
+use std::collections::BTreeSet;
+
+use crate::column_mapping::{OFFSET, TIME, partition_column};
+use crate::data_file::{DataFile, OffsetRange};
+use crate::datum::Datum;
+use crate::error::TableError;
+use crate::iceberg_schema::Schema;
+use crate::parquet_reader::{FileParts, Projection};
+
+/// The partition, the offset and the timestamp in milliseconds of some records. The timestamp tells
+/// them from those of an earlier topic of the same name.
+#[derive(Debug, Default)]
+pub struct RecordPositions(pub BTreeSet<(i32, i64, i64)>);
+
+impl RecordPositions {
+    /// The columns that [`Self::rows_in`] reads, or `None` if the table lacks one.
+    pub fn projection(schema: &Schema) -> Option<Projection> {
+        let names = [partition_column(schema), OFFSET, TIME];
+        let fields = names.into_iter().map(|name| schema.find(name).cloned());
+        Some(Projection { fields: fields.collect::<Option<_>>()?, rows: None })
+    }
+
+    /// Whether `file` may have a row of these records.
+    pub fn may_be_in(&self, file: &DataFile) -> bool {
+        // The rewrite of another engine's file has a name that starts at offset 0, whatever it has.
+        let Some(range) = OffsetRange::of_path(&file.path).filter(|it| it.first > 0) else {
+            return true;
+        };
+        let first = self.0.range((range.partition, range.first, i64::MIN)..).next();
+        first.is_some_and(|(partition, offset, _)| {
+            *partition == range.partition && *offset < range.next
+        })
+    }
+
+    /// The sorted positions of their rows in a data file.
+    pub fn rows_in(
+        &self,
+        file: &FileParts,
+        projection: &Projection,
+    ) -> Result<Vec<u32>, TableError> {
+        let mut rows = Vec::new();
+        file.read(projection, &mut |position, values| {
+            if let [Datum::Long(partition), Datum::Long(offset), Datum::Long(time_us)] = values[..]
+                && let Ok(partition) = i32::try_from(partition)
+                && self.0.contains(&(partition, offset, time_us.div_euclid(1000)))
+            {
+                rows.push(position);
+            }
+            Ok(())
+        })?;
+        Ok(rows)
+    }
+}
