@@ -192,8 +192,7 @@ eventually keld topic list
 keld link create old --from localhost:9091 --from-config admin.properties --topics orders,copy --pipes
 eventually prints 'first order' keld consume copy -o beginning -e
 keld config unset topic:copy keld.mirror.link
-keld link promote old --timeout 90 2>promotion.txt
-grep 'not checked: copy' promotion.txt
+keld link promote old --timeout 90
 prints archive keld pipe list
 prints 'first order' keld consume orders -o beginning -e
 

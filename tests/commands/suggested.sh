@@ -10,6 +10,7 @@
 #   keld dev --nodes, keld cluster drain NODE                    multi_node_dev:: in keld
 #   keld container                                               container:: in keld
 #   keld demo                                                    demo:: in keld
+#   keld log dump --print FILE                                   link_losses:: in keld
 #   keld console                                                 console:: in keld-testkit
 #   keld pipe run, keld pipe resync TABLE                        pipes:: in keld-testkit
 #   keld sql --serve, keld sql -b HOST:PORT                      the tests of keld-sql
@@ -127,11 +128,17 @@ keld pipe create --help
 keld pipe create web -c source=http -c source.listen=127.0.0.1:0
 keld pipe create feed -c from=jobs -c to=done -c 'step.1=mask .card keep 4' -c errors.topic=rejected
 suggests health "keld consume rejected --last 10 -J"
+prints "records again" "keld topic redrive rejected --execute"
 suggests health "keld topic trim rejected --to latest --execute"
 keld pipe create feed --replace -c from=jobs -c to=done
 keld pipe list
 keld pipe explain feed
 keld pipe describe feed
+keld topic create unpriced -p 1
+keld pipe create priced -c from=unpriced -c to=priced
+keld flow priced
+keld replay priced --since 1d --execute
+keld pipe delete priced
 keld pipe reset feed --execute
 echo source=http >sample.properties
 echo '{}' | keld pipe test sample.properties

@@ -18,6 +18,7 @@ mod pipe;
 mod produce;
 mod profile;
 mod read_only;
+mod replay;
 mod restore;
 mod role;
 mod rpk_hints;
@@ -48,7 +49,7 @@ use keld_terminal::sql_arguments::SqlArgs;
 use keld_terminal::stdio::Terminal;
 
 /// The name and summary of each subcommand.
-pub(crate) const NAMES: [(&str, &str); 25] = [
+pub(crate) const NAMES: [(&str, &str); 26] = [
     ("topic", "Create, list, describe, grow and delete topics"),
     ("produce", "Produce records from standard input or a file"),
     ("consume", "Consume or search records"),
@@ -70,6 +71,7 @@ pub(crate) const NAMES: [(&str, &str); 25] = [
     ("link", "Mirror another cluster, promote, fail over and fail back"),
     ("restore", "Restore topics or a cluster from the object store"),
     ("pipe", "Manage pipes: built-in source and sink connectors"),
+    ("replay", "Correct a time range in the output of a pipe or stream"),
     ("cert", "Generate certificates for testing TLS"),
     ("log", "Inspect a partition's log files"),
     ("bench", "Benchmark a cluster, or compare two"),
@@ -148,6 +150,9 @@ enum Verb {
     /// Manage pipes: built-in source and sink connectors.
     #[command(subcommand, after_help = pipe::EXAMPLES)]
     Pipe(pipe::PipeVerb),
+    /// Run a time range through a corrected pipe or stream again, and replace its earlier output.
+    #[command(after_help = replay::EXAMPLES)]
+    Replay(replay::ReplayArgs),
     /// Generate CA, node and client certificates for testing TLS.
     #[command(after_help = cert::EXAMPLES)]
     Cert(cert::Cert),
@@ -287,6 +292,7 @@ async fn dispatch(terminal: &mut Terminal, env: &Env, verb: Verb, words: &[Strin
         Verb::Link(verb) => boxed(|| link::run(terminal, env, verb)).await,
         Verb::Restore(verb) => boxed(|| restore::run(terminal, env, verb)).await,
         Verb::Pipe(verb) => boxed(|| pipe::run(terminal, env, verb)).await,
+        Verb::Replay(verb) => boxed(|| replay::run(terminal, env, verb)).await,
         Verb::Cert(verb) => cert::run(terminal, env, verb),
         Verb::Log(verb) => log::run(terminal, verb),
         Verb::Bench(verb) => boxed(|| bench::run(terminal, env, verb)).await,

@@ -40,8 +40,11 @@ impl Failure {
 
     /// The error for a topic that does not exist.
     pub fn unknown_topic(topic: impl Display) -> Self {
-        Self::failed(format!("topic {topic} does not exist"))
-            .with_hint("check the name with `keld topic list`")
+        Self::Failed {
+            message: format!("topic {topic} does not exist"),
+            hint: Some("check the name with `keld topic list`".to_owned()),
+            code: Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
+        }
     }
 
     /// Creates a command error from an error that a broker returned for `topic`. The message names

@@ -6,7 +6,6 @@ import { dialog, field, input, mainColumn, select, table, tally } from './parts.
 /** @typedef {{ topic: string, partitions: number, mirror: string }} PlannedMirror */
 
 const MECHANISMS = [['', 'None'], ...['PLAIN', 'SCRAM-SHA-256', 'SCRAM-SHA-512'].map((name) => [name, name])];
-const SECURITY = ['tls', 'mechanism', 'username', 'password', 'ca_certificates', 'certificate', 'key'];
 
 /** @type {(name: string, text: string) => Element} */
 const checkbox = (name, text) => h('label.check', h('input', { type: 'checkbox', name, value: 'true' }), text);
@@ -21,6 +20,7 @@ const fields = () => [
     field('Source brokers', input('from', { required: true, placeholder: 'kafka-1:9092,kafka-2:9092' }), 'Keld or Apache Kafka.'),
     field('Topics', input('topics', { required: true, value: '*' }), 'Comma separated. * matches any characters.'),
     field('Consumer groups', input('groups', { value: '*' }), 'The groups whose offsets are copied. Empty for none.'),
+    checkbox('pipes', 'Also take over pipes and views at a failover (--pipes)'),
   ),
   h(
     'details',
@@ -67,36 +67,22 @@ const plan = (mirrors, total) => [
 
 /** @param {{ change: (path: string, params: object, text: string) => Promise<{ said: string }>, go: (...parts: string[]) => void, toast: (text: string) => void }} visit */
 export const linkForm = (visit) => {
-  const preview = h('div.preview', { 'aria-live': 'polite' });
-  let previewed = '';
-  const element = dialog({
+  /** An empty list of groups means none. Any other empty field is left out.
+   * @param {Record<string, string>} typed */
+  const requestOf = (typed) => Object.fromEntries(Object.entries(typed).filter(([name, value]) => value !== '' || name === 'groups'));
+  dialog({
     heading: 'Create cluster link',
-    action: 'Preview',
+    action: 'Create link',
     wide: true,
-    fields: [fields(), preview],
-    act: async (typed, _form, closed) => {
-      // An empty list of groups means none. Any other empty field is left out.
-      const entries = Object.entries(typed).filter(([name, value]) => value !== '' || name === 'groups');
-      const request = Object.fromEntries(entries.map(([name, value]) => [name, SECURITY.includes(name) ? value : value.trim()]));
-      if (previewed === JSON.stringify(request)) {
-        const { said } = await visit.change('links/create', request, `Created link ${request.link}`);
-        if (said) visit.toast(said.split('\n')[0]);
-        visit.go('links', request.link);
-        return true;
-      }
-      preview.replaceChildren(h('p.quiet', 'Checking the source…'));
-      const { answer, total } = await post('links/create', { ...request, dry_run: true }, closed).finally(() => preview.replaceChildren());
-      previewed = JSON.stringify(request);
-      preview.replaceChildren(...(request.unseen ? [h('p', 'The settings are valid. The source was not contacted.')] : plan(answer, total)));
-      preview.scrollIntoView({ block: 'nearest' });
-      submit.textContent = 'Create link';
-      return false;
+    fields: fields(),
+    preview: async (typed, _form, closed) => {
+      const { answer, total } = await post('links/create', { ...requestOf(typed), dry_run: true }, closed);
+      return typed.unseen ? [h('p', 'The settings are valid. The source was not contacted.')] : plan(answer, total);
     },
-  });
-  const submit = element.querySelector('button[type=submit]');
-  element.addEventListener('input', () => {
-    previewed = '';
-    preview.replaceChildren();
-    submit.textContent = 'Preview';
+    act: async (typed) => {
+      const { said } = await visit.change('links/create', requestOf(typed), `Created link ${typed.link}`);
+      if (said) visit.toast(said.split('\n')[0]);
+      visit.go('links', typed.link);
+    },
   });
 };

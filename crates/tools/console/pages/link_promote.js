@@ -32,16 +32,15 @@ export const promoteDialog = (visit, link, mode, done) => {
   /** @type {Set<string>} */
   const excluded = new Set();
   const selected = () => mirrors.filter(({ topic }) => !excluded.has(topic));
-  const losesRecords = () => mode === 'failover' && selected().some((mirror) => mirror.missing_records !== 0);
   const preview = h('div.preview', h('p.quiet', 'Checking the link…'));
   const notes = h('div.preview', { 'aria-live': 'polite' });
-  const consent = checkbox('I accept that records may be lost', { name: 'consent' }, { hidden: true });
+  // The source can acknowledge more records after the preview.
+  const consent = mode === 'failover' && checkbox('I accept that records may be lost', { name: 'consent' });
 
   /** @param {Mirror} mirror */
   const choice = ({ topic }) => {
     const toggle = () => {
       if (!excluded.delete(topic)) excluded.add(topic);
-      consent.hidden = !losesRecords();
     };
     return checkbox(topic, { checked: !excluded.has(topic), on: { change: toggle } });
   };
@@ -51,12 +50,11 @@ export const promoteDialog = (visit, link, mode, done) => {
     // A mirror that appears while the dialog is open has not been reviewed.
     if (isShown) for (const { topic } of answer) if (!mirrors.some((known) => known.topic === topic)) excluded.add(topic);
     mirrors = answer;
-    consent.hidden = !losesRecords();
     notes.replaceChildren(...warnings(said.replaceAll('would wait for', 'Waiting for')));
     const rows = table(
       [
         mainColumn('Topic', choice),
-        numeric('Lag', (row) => (row.missing_records === null ? 'unknown' : counted(row.missing_records, 'record'))),
+        numeric('Last known lag', (row) => (row.missing_records === null ? 'unknown' : counted(row.missing_records, 'record'))),
         numeric('Time lag', (row) => duration(row.missing_s)),
       ],
       mirrors,
@@ -76,16 +74,17 @@ export const promoteDialog = (visit, link, mode, done) => {
       preview,
       notes,
       mode === 'promote' && field('Timeout in seconds', input('timeout', { type: 'number', min: 1, value: 300, required: true }), 'If records are still missing by then, nothing changes.'),
+      mode === 'promote' && checkbox('Accept the losses that the link reports', { name: 'accept_loss' }),
       consent,
     ],
     act: async (typed, _form, closed) => {
       const topic = selected().map((mirror) => mirror.topic);
       if (topic.length === 0) throw new Error('Select at least one topic.');
-      if (losesRecords() && !typed.consent) throw new Error('Records are missing, or the lag is unknown. Accept the loss to fail over.');
+      if (consent && !typed.consent) throw new Error('The source may have records that were not mirrored. Accept the loss to fail over.');
       const isWholeLink = topic.length === mirrors.length;
       const message = isWholeLink ? `The topics of ${link} now accept writes` : `${counted(topic.length, 'topic')} of ${link} now ${topic.length === 1 ? 'accepts' : 'accept'} writes`;
       // As with the command, naming no topic also waits for source topics that are not mirrored yet.
-      const request = { link, topic: isWholeLink ? [] : topic, timeout: typed.timeout };
+      const request = { link, topic: isWholeLink ? [] : topic, timeout: typed.timeout, accept_loss: typed.accept_loss ? true : undefined };
       // Closing the dialog cancels the wait, so a promotion never happens later.
       const { said } = await visit.change(`links/${mode}`, request, message, closed);
       done(said.split('\n').filter((note) => note.startsWith('warning')).join('\n'));

@@ -1,6 +1,7 @@
 import { look } from './api.js';
 import { h } from './dom.js';
 import { counted, duration } from './format.js';
+import { readiness } from './link_drill.js';
 import { linkForm } from './link_form.js';
 import { promoteDialog, warnings } from './link_promote.js';
 import { anchor, badge, button, dialog, mainColumn, numeric, table, tally, title, to } from './parts.js';
@@ -60,6 +61,7 @@ export const link = (visit) => {
       visit.draw();
     });
   const hasMirrors = () => found.topics.some((row) => row.state !== 'not mirrored');
+  const drill = readiness(visit, name);
   const remove = () =>
     dialog({
       heading: `Delete link ${name}?`,
@@ -105,6 +107,7 @@ export const link = (visit) => {
         found.topics,
         { label: 'Topics', key: (row) => row.topic, empty: 'This link has no mirror topics.' },
       ),
+      ...(hasMirrors() ? drill() : []),
     ],
   };
 };

@@ -57,6 +57,7 @@ pub(crate) static ASSETS: &[Asset] = &assets![
     "pipe_form.js" SCRIPT,
     "pipe_fields.js" SCRIPT,
     "pipe_test.js" SCRIPT,
+    "link_drill.js" SCRIPT,
     "link_form.js" SCRIPT,
     "link_promote.js" SCRIPT,
     "groups.js" SCRIPT,

@@ -34,6 +34,7 @@ mod polling;
 mod position_resolution;
 pub mod records;
 pub mod remote_waits;
+pub mod replay;
 pub mod replication_throttle;
 pub mod restore;
 pub mod roles;

@@ -11,7 +11,7 @@ pub mod erase;
 mod exclusive;
 pub(crate) mod fence_reason;
 mod group_positions;
-mod pipe_routes;
+pub(crate) mod pipe_routes;
 pub mod purge;
 mod relations;
 pub mod remaining_copies;

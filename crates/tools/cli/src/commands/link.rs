@@ -10,7 +10,9 @@ use super::watch::Watch;
 use super::{Connect, OutputArgs, Topics};
 use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::input_files;
-use keld_ops::links::{self, LinkDetails, MirrorSelection, NewLink, Promoted, VerifyRequest};
+use keld_ops::links::{
+    self, LinkDetails, MirrorSelection, NewLink, PromoteOptions, Promoted, VerifyRequest,
+};
 use keld_ops::shutdown_signal::Stop;
 use keld_ops::text_formatting::shell_quote;
 use keld_terminal::output::{OutputFormat, print_list};
@@ -20,6 +22,7 @@ pub(super) const EXAMPLES: &str = "\
 Examples:
   keld link create west --from kafka-1:9092 --topics 'orders*,payments'
   keld link describe west                            # lag, in records and seconds
+  keld link drill west                               # would a failover work, and what would it lose?
   keld link failover west                            # disaster recovery: accept writes here at once
   keld link promote west orders                      # migration: waits until nothing is missing
   keld link failback home                            # on the former primary: mirror the new one
@@ -27,8 +30,9 @@ Examples:
 -b names the cluster that holds the mirrors; --from names the source.";
 
 const FAILBACK_EXAMPLES: &str = "\
-Local topics become mirrors of the link's source. Records that only this cluster has are truncated. A topic
-that does not share a history with the source's is refused.
+Local topics become mirrors of the link's source. Records that only this cluster has are saved in files,
+which `keld cluster health` lists, and truncated. A topic that does not share a history with the source's is
+refused.
 
 Example, on the former primary, after `keld link failover` on the other cluster:
   keld link create home --from new-primary:9092 --topics orders
@@ -65,12 +69,24 @@ pub(super) enum Link {
         after_help = "Stop the source's producers first: records that they write later are not mirrored.\nExample:\n  keld link promote west orders"
     )]
     Promote(Promote),
+    /// Show what a failover would lose, and fail if a pipe or a view would not start.
+    #[command(
+        after_help = "It changes nothing. Each broker reads from the databases, stores and servers of the pipes that it would run.\nExample:\n  keld link drill west"
+    )]
+    Drill {
+        /// Link name.
+        link: String,
+        #[command(flatten)]
+        connect: Connect,
+        #[command(flatten)]
+        shown: OutputArgs,
+    },
     /// Make mirrors writable at once, even if records are missing (disaster recovery).
     #[command(
         after_help = "Transactions that the source left open are aborted. Groups resume at their committed offsets.\nExample:\n  keld link failover west --dry-run"
     )]
     Failover(LinkTopics),
-    /// Turn local topics into mirrors, truncating records that the source lacks.
+    /// Turn local topics into mirrors, saving and truncating records that the source lacks.
     #[command(after_help = FAILBACK_EXAMPLES)]
     Failback(Failback),
     /// Compare mirrors with the source record by record.
@@ -137,7 +153,7 @@ pub(super) struct Create {
     /// Prefix for mirror names, such as `west.`, so that both clusters can write.
     #[arg(long, default_value = "")]
     prefix: String,
-    /// Also mirror the source's pipes. A promotion or failover creates them here, paused.
+    /// Also mirror the source's pipes. They continue here after a promotion or failover.
     #[arg(long)]
     pipes: bool,
     /// Replication factor of the mirrors; the cluster's default unless given.
@@ -162,6 +178,9 @@ pub(super) struct Promote {
     /// Fail without changing anything if the mirrors are not complete after this many seconds.
     #[arg(long, value_name = "SECONDS")]
     timeout: Option<u32>,
+    /// Promote although the link reports a loss, such as records that expired at the source.
+    #[arg(long)]
+    accept_loss: bool,
 }
 
 #[derive(Debug, Args)]
@@ -230,19 +249,25 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Link) -> Outco
             let resumed = links::set_paused(&connect.admin(env)?, &link, false, dry_run).await?;
             shown.done(terminal, &resumed.done);
         }
-        Link::Promote(Promote { target, timeout }) => {
+        Link::Promote(Promote { target, timeout, accept_loss }) => {
             let (admin, selection) = (target.connect.admin(env)?, target.selection()?);
             let timeout = timeout.map(|seconds| Duration::from_secs(seconds.into()));
+            let options = PromoteOptions { timeout, accepts_loss: accept_loss };
             let mut stop = Stop::on_signals(env)?;
             let progress = |line| terminal.error(line);
             let promoted =
-                links::promote(&admin, &selection, timeout, stop.requested(), progress).await?;
+                links::promote(&admin, &selection, options, stop.requested(), progress).await?;
             print_promoted(terminal, &target, "Promoted", &promoted);
         }
         Link::Failover(target) => {
             let promoted =
                 links::failover(&target.connect.admin(env)?, &target.selection()?).await?;
             print_promoted(terminal, &target, "Failed over", &promoted);
+        }
+        Link::Drill { link, connect, shown } => {
+            let drill = links::drill(&connect.admin(env)?, &link).await?;
+            print_drill(terminal, shown.form(), &drill);
+            drill.outcome()?;
         }
         Link::Failback(args) => failback(terminal, env, args).await?,
         Link::Verify(args) => verify(terminal, env, args).await?,
@@ -324,6 +349,9 @@ fn print_details(terminal: &mut Terminal, form: OutputFormat, details: &LinkDeta
         terminal.line(format!("broker {id} sent no report: {reason}"));
     }
     terminal.line(format!("data loss if the source failed now: {}", status.lag()));
+    if let Some(cut) = &status.cut {
+        terminal.line(format!("cut for a failover: {cut}"));
+    }
     terminal.line(match status.groups_age {
         None if details.has_outdated_broker => {
             "group offsets: unknown, because a broker runs an earlier release of Keld".to_owned()
@@ -333,6 +361,9 @@ fn print_details(terminal: &mut Terminal, form: OutputFormat, details: &LinkDeta
     });
     for (group, problem) in &status.group_problems {
         terminal.line(format!("  except group {group}: {problem}"));
+    }
+    for loss in &status.losses {
+        terminal.line(format!("loss that blocks a promotion: {}", loss.message));
     }
     if let Some((age, downtime)) = details.last_failover() {
         terminal.line(format!(
@@ -347,6 +378,14 @@ fn print_details(terminal: &mut Terminal, form: OutputFormat, details: &LinkDeta
     terminal.line("");
     let columns = ["topic", "state", "partitions", "behind_records", "behind_s", "what"];
     print_list(terminal, form, &columns, topics);
+}
+
+fn print_drill(terminal: &mut Terminal, form: OutputFormat, drill: &links::Drill) {
+    if form == OutputFormat::Json {
+        return terminal.report(drill);
+    }
+    terminal.line(format!("a failover now would lose {}\n", drill.loss));
+    print_list(terminal, form, &["kind", "name", "state", "what"], &drill.checks);
 }
 
 fn print_promoted(terminal: &mut Terminal, target: &LinkTopics, verb: &str, promoted: &Promoted) {

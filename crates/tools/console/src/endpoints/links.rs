@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use keld_config::Properties;
 use keld_ops::command_error::Failure;
-use keld_ops::links::{self, MirrorSelection, NewLink, SourceSecurity};
+use keld_ops::links::{self, MirrorSelection, NewLink, PromoteOptions, SourceSecurity};
 use keld_ops::topics;
 
 use crate::endpoint_definition::{
@@ -15,8 +15,13 @@ use crate::endpoint_definition::{
 const LINK: &[Param] = &[positional("link")];
 const DRY_RUN: Param = flag("dry_run", "--dry-run");
 const MIRRORS: &[Param] = &[positional("link"), positional("topic"), DRY_RUN];
-const PROMOTE: &[Param] =
-    &[positional("link"), positional("topic"), option("timeout", "--timeout"), DRY_RUN];
+const PROMOTE: &[Param] = &[
+    positional("link"),
+    positional("topic"),
+    option("timeout", "--timeout"),
+    flag("accept_loss", "--accept-loss"),
+    DRY_RUN,
+];
 const DELETE: &[Param] = &[positional("link"), DRY_RUN];
 const CREATE: &[Param] = &[
     positional("link"),
@@ -34,6 +39,7 @@ const CREATE: &[Param] = &[
     option("acls", "--acls"),
     option("prefix", "--prefix"),
     option("replication_factor", "--replication-factor"),
+    flag("pipes", "--pipes"),
     flag("unseen", "--unseen"),
     DRY_RUN,
 ];
@@ -47,6 +53,7 @@ const fn security(name: &'static str) -> Param {
 pub(super) const ENDPOINTS: &[Endpoint] = &[
     get("links", "link list", &[], |call| Box::pin(list(call))),
     get("link", "link describe", LINK, |call| Box::pin(describe(call))),
+    get("link/drill", "link drill", LINK, |call| Box::pin(drill(call))),
     post("links/create", "link create", CREATE, |call| Box::pin(create(call))),
     post("links/delete", "link delete", DELETE, |call| Box::pin(delete(call))),
     post("links/pause", "link pause", MIRRORS, |call| Box::pin(set_paused(call, true))),
@@ -71,6 +78,10 @@ async fn describe(Call { admin, params }: Call) -> Handled {
     reply(links::describe(&admin, &params.required::<String>("link")?).await?)
 }
 
+async fn drill(Call { admin, params }: Call) -> Handled {
+    reply(links::drill(&admin, &params.required::<String>("link")?).await?)
+}
+
 async fn create(Call { admin, params }: Call) -> Handled {
     let text_or = |name: &str, default: &str| {
         params.optional::<String>(name).map(|text| text.unwrap_or_else(|| default.to_owned()))
@@ -85,7 +96,7 @@ async fn create(Call { admin, params }: Call) -> Handled {
         groups: text_or("groups", "*")?,
         acls: text("acls")?,
         prefix: text("prefix")?,
-        has_pipes: false,
+        has_pipes: params.flag("pipes")?,
         replication_factor: params.optional("replication_factor")?,
         skip_source_check: params.flag("unseen")?,
         dry_run: params.flag("dry_run")?,
@@ -119,9 +130,10 @@ async fn set_paused(Call { admin, params }: Call, is_paused: bool) -> Handled {
 async fn promote(Call { admin, params }: Call) -> Handled {
     let (selection, mut notes) = (selection(&params)?, Vec::new());
     let timeout = params.optional::<u32>("timeout")?.map(|it| Duration::from_secs(it.into()));
+    let options = PromoteOptions { timeout, accepts_loss: params.flag("accept_loss")? };
     let progress = |line| notes.push(line);
     let promoted =
-        links::promote(&admin, &selection, timeout, std::future::pending(), progress).await?;
+        links::promote(&admin, &selection, options, std::future::pending(), progress).await?;
     notes.extend(promoted.warnings);
     reply_with_notes(promoted.topics, notes)
 }

@@ -124,6 +124,11 @@ pub fn dump_files(
     dump(terminal, files.iter().map(String::as_str), choice)
 }
 
+/// Whether `path` is a broker's copy of truncated records, which has the format of a segment.
+fn is_truncated_records(path: &Path) -> bool {
+    path.file_name().is_some_and(|name| name.to_string_lossy().starts_with(".keld-truncated-"))
+}
+
 fn dump<'a>(
     terminal: &mut Terminal,
     files: impl Iterator<Item = &'a str>,
@@ -136,7 +141,8 @@ fn dump<'a>(
             terminal.line(format!("Dumping {file}"));
         }
         let path = Path::new(file);
-        let outcome = match path.extension().and_then(|suffix| suffix.to_str()) {
+        let extension = path.extension().and_then(|suffix| suffix.to_str());
+        let outcome = match if is_truncated_records(path) { Some("log") } else { extension } {
             Some("log" | "checkpoint") if is_json => json::dump(terminal, path, choice),
             Some("log" | "checkpoint") => log_segment::dump(terminal, path, choice, &mut findings),
             Some("index") => indexes::offsets(terminal, path, choice, &mut findings),

@@ -80,7 +80,8 @@ pub(crate) fn first_problem(status: &LinkStatus) -> Option<String> {
     let partitions = status.partitions().filter(|it| is_stalled(it));
     let partitions = partitions.map(|it| format!("{}-{}: {}", it.topic, it.index, it.problem));
     let groups = status.group_problems.iter().map(|(name, why)| format!("group {name}: {why}"));
-    topics.chain(partitions).chain(groups).next()
+    let losses = status.mirror_losses().map(|it| it.message.clone());
+    topics.chain(partitions).chain(groups).chain(losses).next()
 }
 
 fn is_stalled(partition: &PartitionReport) -> bool {
@@ -103,7 +104,11 @@ pub struct LinkDetails {
     behind_records_min: i64,
     behind_s: Option<f64>,
     groups_s: Option<f64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cut: Option<CutSummary>,
     unsynced_groups: Vec<UnsyncedGroup>,
+    /// The losses that `keld link promote` does not accept by default.
+    losses: Vec<String>,
     silent_brokers: Vec<i32>,
     /// The link's mirror topics, and the selected source topics that could not be mirrored.
     pub topics: Vec<MirrorSummary>,
@@ -119,6 +124,14 @@ pub struct LinkDetails {
     /// Whether a broker runs an earlier release, and therefore cannot report on the link.
     #[serde(skip)]
     pub has_outdated_broker: bool,
+}
+
+/// The cut of a link with `pipes=true`.
+#[derive(Clone, Debug, Serialize)]
+struct CutSummary {
+    age_s: Option<f64>,
+    #[serde(rename = "what")]
+    problem: String,
 }
 
 /// The state and mirroring lag of one topic of a cluster link.
@@ -196,7 +209,12 @@ pub async fn describe(admin: &Admin, name: &str) -> Result<LinkDetails, Failure>
         behind_records_min: lag.records_min,
         behind_s: lag.seconds(),
         groups_s: status.groups_age.map(seconds),
+        cut: status
+            .cut
+            .clone()
+            .map(|it| CutSummary { age_s: it.age.map(seconds), problem: it.problem }),
         unsynced_groups: groups.collect(),
+        losses: status.losses.iter().map(|it| it.message.clone()).collect(),
         silent_brokers: status.silent_brokers.keys().map(|id| id.get()).collect(),
         topics,
         failovers: failovers.collect(),
@@ -235,6 +253,8 @@ fn topics(report: &LinkReport) -> Vec<MirrorSummary> {
             .min_by_key(|it| (!is_stalled(it), report.is_unknown(it)))
             .map(|it| &it.problem);
         let problem = status.topic_problems.get(name).map(|it| &it.message).or(problem);
+        let loss = status.losses.iter().find(|it| it.topics.contains(name));
+        let problem = problem.or(loss.map(|it| &it.message));
         let state = match status.state {
             _ if mirror.is_none() => "not mirrored",
             LinkState::Paused => "paused",

@@ -5,7 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use keld_client::{Admin, ConfigOperation};
-use keld_links::{History, MIRROR_LINK, MIRROR_SOURCE_ID, ProblemKind};
+use keld_connect::link_takeover;
+use keld_links::{
+    History, MIRROR_LINK, MIRROR_SOURCE_ID, MIRRORED_PIPE_POSITIONS, MIRRORED_PIPES, ProblemKind,
+};
 use keld_node_requests::CompareWithSource;
 use keld_types::TopicName;
 
@@ -31,6 +34,9 @@ const REPLACE: &str = "to replace the topic with a mirror of the source's, delet
 pub struct FailbackPlan {
     link: String,
     topics: BTreeSet<TopicName>,
+    has_pipes: bool,
+    /// The former mirrors of the source's pipes and positions, which the link copies again.
+    outdated: Vec<TopicName>,
     /// A warning for each local topic that could not be compared with the source cluster's topic,
     /// and that the user forces to become a mirror anyway.
     pub warnings: Vec<String>,
@@ -38,19 +44,38 @@ pub struct FailbackPlan {
 
 impl FailbackPlan {
     fn names(&self) -> String {
-        self.topics.iter().map(TopicName::as_str).collect::<Vec<_>>().join(", ")
+        self.topics
+            .iter()
+            .chain(&self.outdated)
+            .map(TopicName::as_str)
+            .collect::<Vec<_>>()
+            .join(", ")
     }
 
     /// Describes which local topics the failback would turn into mirrors, for a confirmation prompt
     /// or a dry run.
     pub fn action(&self) -> String {
         let (names, link) = (self.names(), &self.link);
-        format!("mirror {names} from {link} and truncate records that the source lacks")
+        let pause = if self.has_pipes { "pause all pipes, " } else { "" };
+        format!(
+            "{pause}mirror {names} from {link} and save and truncate records that the source lacks"
+        )
     }
 
     /// Turns the planned local topics into mirror topics of the cluster link.
     pub async fn apply(&self, admin: &Admin) -> Result<Done, Failure> {
         let (names, link, topics) = (self.names(), &self.link, &self.topics);
+        // Their sinks would write the source's records a second time.
+        let is_deposed = self.has_pipes
+            && link_takeover::depose(admin.client(), link).await.map_err(|error| {
+                Failure::failed(format!("cannot pause this cluster's pipes: {error}"))
+            })?;
+        let paused = if is_deposed { ", and this cluster's pipes are paused" } else { "" };
+
+        for (name, result) in admin.delete_topics(&self.outdated).await? {
+            result.map_err(|error| Failure::failed(format!("cannot delete {name}: {error}")))?;
+        }
+
         // Without a source id, the link adopts the source's topic and raises the leader epochs.
         let marks = vec![
             (MIRROR_LINK.to_owned(), ConfigOperation::Set(link.clone())),
@@ -61,7 +86,8 @@ impl FailbackPlan {
             .map(|name| (read_link_state::topic_resource(name.as_str()), marks.clone()));
         alter(admin, &changes.collect()).await?;
         Ok(Done::new(format!(
-            "mirroring {names} from {link}; records that the source lacks are truncated"
+            "mirroring {names} from {link}{paused}; records that the source lacks are truncated, and \
+             saved in files that `keld cluster health` lists"
         )))
     }
 }
@@ -75,7 +101,7 @@ pub async fn plan_failback(
     topics: &[TopicName],
     force: bool,
 ) -> Result<FailbackPlan, Failure> {
-    read_link_state::link(admin, link).await?;
+    let has_pipes = read_link_state::has_pipes(admin, link).await?;
     let mirrors = read_link_state::mirrors(admin).await?;
     let mut topics: BTreeSet<TopicName> = topics.iter().cloned().collect();
     if topics.is_empty() {
@@ -89,7 +115,15 @@ pub async fn plan_failback(
     if let Some((name, of)) = topics.iter().find_map(|name| Some((name, mirrors.get(name)?))) {
         return Err(Failure::failed(format!("{name} is already a mirror of link {of}")));
     }
-    if topics.is_empty() {
+    // They have no records of their own, but a failover has written markers that the source lacks.
+    let copies = [MIRRORED_PIPES, MIRRORED_PIPE_POSITIONS].map(TopicName::new);
+    let mut outdated = Vec::new();
+    if has_pipes {
+        let listed = admin.list_topics(true).await?.into_iter().map(|topic| topic.name);
+        outdated.extend(listed.filter(|it| copies.contains(it) && !mirrors.contains_key(it)));
+        topics.retain(|name| !copies.contains(name));
+    }
+    if topics.is_empty() && outdated.is_empty() {
         return Err(Failure::failed("no topic of this cluster has the name of one at the source")
             .with_hint(format!(
                 "name the topics: keld link failback {} TOPIC",
@@ -117,7 +151,7 @@ pub async fn plan_failback(
         return Err(Failure::failed(format!("cannot fail back {topic}: {reason}"))
             .with_hint(format!("nothing was changed; {hint}")));
     }
-    Ok(FailbackPlan { link: link.to_owned(), topics, warnings })
+    Ok(FailbackPlan { link: link.to_owned(), topics, has_pipes, outdated, warnings })
 }
 
 /// Asks the partition leaders of `topic` to compare its log with that of the same topic on the

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use keld_client::{Admin, ConfigOperation, ConfigResource};
 use keld_config::link_option;
+use keld_links::MIRROR_OPTIONS;
 
 use super::read_link_state::{self, all_brokers};
 use crate::command_error::{Failure, Outcome};
@@ -20,6 +21,14 @@ pub(super) async fn alter(admin: &Admin, changes: &Changes) -> Outcome {
         })?;
     }
     Ok(())
+}
+
+/// Makes mirror topics writable.
+pub(super) async fn end_mirrors(admin: &Admin, topics: impl IntoIterator<Item = &str>) -> Outcome {
+    let removals = MIRROR_OPTIONS.map(|name| (name.to_owned(), ConfigOperation::Delete));
+    let change = |name| (read_link_state::topic_resource(name), removals.to_vec());
+    let changes = topics.into_iter().map(change).collect();
+    alter(admin, &changes).await
 }
 
 /// Pauses or resumes the mirroring of a cluster link.

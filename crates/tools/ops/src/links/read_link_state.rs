@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use keld_client::{Admin, ConfigResource, ConfigResourceType, OutagePolicy};
 use keld_config::links_of;
-use keld_links::{LinkStatus, MIRROR_LINK, PartitionReport};
+use keld_links::{LinkStatus, MIRROR_LINK, NameFilter, PartitionReport};
 use keld_node_requests::DescribeLink;
 use keld_types::{BrokerId, TopicName};
 use keld_wire::NodeCall;
@@ -41,6 +41,25 @@ pub(super) async fn link(admin: &Admin, name: &str) -> Result<BTreeMap<String, S
     })
 }
 
+/// Whether the link `name` mirrors its source's pipes.
+pub(super) async fn has_pipes(admin: &Admin, name: &str) -> Result<bool, Failure> {
+    Ok(mirrors_pipes(&link(admin, name).await?))
+}
+
+/// Whether a link with these `options` mirrors its source's pipes.
+pub(super) fn mirrors_pipes(options: &BTreeMap<String, String>) -> bool {
+    options.get("pipes").is_some_and(|it| it.trim().eq_ignore_ascii_case("true"))
+}
+
+/// The `topics` or the `groups` that a link with these `options` selects.
+pub(super) fn filter(options: &BTreeMap<String, String>, name: &str) -> NameFilter {
+    let list = |name: &str, default: &str| -> Vec<String> {
+        let text = options.get(name).map_or(default, String::as_str);
+        text.split(',').map(|pattern| pattern.trim().to_owned()).collect()
+    };
+    NameFilter::new(&list(name, "*"), &list(&format!("{name}.exclude"), ""))
+}
+
 /// Formats a hint that tells the user how to view the status of the cluster link `link`.
 pub(super) fn describe_hint(link: &str) -> String {
     format!("see `keld link describe {}`", shell_quote(link))
@@ -70,7 +89,7 @@ pub(super) fn partition_count(admin: &Admin, topic: &TopicName) -> Option<i32> {
 #[error("{reason}")]
 pub(super) struct NoResponse {
     reason: String,
-    is_outdated: bool,
+    pub(super) is_outdated: bool,
 }
 
 /// A broker's response, or the reason why it sent none.

@@ -10,6 +10,7 @@ use std::time::Duration;
 use keld_client::Admin;
 use keld_connect::LetterOrigin;
 use keld_connect::database_copy::admin::Resync;
+use keld_pipes::replay::ReplayPlan;
 use keld_pipes::{Change, RedriveCounts, RedriveRequest, State};
 use keld_transport::timer;
 use keld_types::{IsolationLevel, Offset, TopicName, TopicPartition};
@@ -127,6 +128,12 @@ pub(crate) async fn redrive_pipes(
             continue;
         };
         state.check_owner(&pipe, None).map_err(|error| Failure::failed(error.to_string()))?;
+        if let Some(replay) = options.executes.then(|| replay_of(&state, &pipe)).flatten() {
+            return Err(Failure::failed(format!(
+                "pipe {pipe} takes part in the replay of {replay}, which replaces dead letters"
+            ))
+            .with_hint("run the command again when that has ended"));
+        }
         let mut request = RedriveRequest {
             topic: topic.to_string(),
             topic_id: topic_id.clone(),
@@ -163,6 +170,12 @@ pub(crate) async fn redrive_pipes(
         redriven.push(RedrivenPipe { pipe, topics, counts, reads_tables });
     }
     Ok((redriven, unknown))
+}
+
+/// The name of the unfinished replay in which `pipe` takes part.
+fn replay_of<'a>(state: &'a State, pipe: &str) -> Option<&'a String> {
+    let has_pipe = |plan: &ReplayPlan| plan.stages.iter().any(|it| it.is_pipe() && it.name == pipe);
+    state.replays.iter().find(|(_, plan)| has_pipe(plan)).map(|(name, _)| name)
 }
 
 /// The origin topic, the partition and the offset of each dead letter, by pipe.

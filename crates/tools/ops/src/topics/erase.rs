@@ -10,6 +10,7 @@ mod hidden_copies;
 mod lists;
 mod other_copies;
 mod plan;
+mod replaced;
 mod report;
 mod scan;
 mod views;
@@ -27,9 +28,12 @@ pub use self::change_events::ErasedRows;
 pub use self::confirmation::forget_mirror;
 pub use self::hidden_copies::count_copies;
 pub use self::plan::ErasePlan;
+pub use self::replaced::ReplacedRecords;
+pub(crate) use self::replaced::erasure_status;
 pub use self::report::{EraseReport, OtherTopic, PartitionErasure};
 use self::views::ViewErasure;
 pub use self::views::{CurrentRows, ViewCleaning};
+pub(crate) use self::views::{await_rebuilt, rebuild_effect};
 pub(super) use self::walk::Walk;
 pub use super::pipe_routes::forget_copy;
 use crate::command_error::Failure;
@@ -49,6 +53,8 @@ pub enum Selection {
     ReplacedRows(CurrentRows),
     /// The older change events of rows whose newest one is erased.
     OlderEvents(ErasedRows),
+    /// The earlier output that a replay has replaced.
+    Replayed(ReplacedRecords),
 }
 
 /// The options for the erasure of each topic.

@@ -17,7 +17,7 @@ use crate::progress_reporter::Monitor;
 
 /// Leaves out the definitions that this user may not read or this version cannot parse, for which the
 /// flow graph has notes.
-pub(super) async fn read(admin: &Admin) -> Result<Vec<PipeRoute>, Failure> {
+pub(crate) async fn read(admin: &Admin) -> Result<Vec<PipeRoute>, Failure> {
     let state = match Pipes::of(admin).state().await {
         Err(error) if error.is_topic_denied() => return Ok(Vec::new()),
         state => state?,

@@ -11,7 +11,7 @@ use keld_record::{
 };
 
 use super::entry::Entry;
-use super::{DumpOptions, Findings, absolute, base_offset, control_records};
+use super::{DumpOptions, Findings, absolute, base_offset, control_records, is_truncated_records};
 use keld_ops::command_error::{Failure, Outcome};
 use keld_terminal::stdio::Terminal;
 
@@ -37,7 +37,7 @@ pub(super) fn dump(
         for record in records {
             let record = record.map_err(|error| Failure::failed(error.to_string()))?;
             let offset = record.offset.get();
-            if offset != last_offset + 1 {
+            if offset != last_offset + 1 && !is_truncated_records(path) {
                 findings.gaps.entry(absolute(path)).or_default().push((last_offset, offset));
             }
             last_offset = offset;
@@ -56,6 +56,9 @@ fn title(path: &Path) -> Result<String, Failure> {
     let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
     if name.ends_with(".log") {
         return Ok(format!("Log starting offset: {}", base_offset(path)?));
+    }
+    if is_truncated_records(path) {
+        return Ok("Truncated records".to_owned());
     }
     if name == "bootstrap.checkpoint" {
         return Ok("KRaft bootstrap snapshot".to_owned());

@@ -14,6 +14,9 @@ use crate::text_formatting::{human_seconds, shell_arguments};
 /// uses the same threshold.
 const BEHIND_MIN: Duration = Duration::from_secs(300);
 
+/// A failover drops the transactions after the cut.
+const CUT_AGE_MAX: Duration = Duration::from_secs(60);
+
 /// Reports at most one finding for each link.
 pub(super) async fn check(admin: &Admin) -> Vec<Finding> {
     match statuses(admin).await {
@@ -77,6 +80,16 @@ fn diagnose(name: &str, status: &LinkStatus) -> Option<Finding> {
             (None, Some(lag)) if lag >= BEHIND_MIN => {
                 let lag = human_seconds(i64::try_from(lag.as_secs()).unwrap_or(i64::MAX));
                 (Severity::Warning, format!("is {lag} behind its source"), describe)
+            }
+            (None, _)
+                if let Some(cut) = status.cut.as_ref().filter(|it| it.age > Some(CUT_AGE_MAX)) =>
+            {
+                (Severity::Warning, format!("has a cut that is {cut}"), describe)
+            }
+            (None, _) if let Some(cut) = status.cut.as_ref().filter(|it| it.age.is_none()) => {
+                let what =
+                    format!("has no cut, so a failover could tear transactions: {}", cut.problem);
+                (Severity::Note, what, describe)
             }
             (None, None) if !status.mirrors.is_empty() => {
                 (Severity::Note, "has not measured its lag yet".to_owned(), describe)

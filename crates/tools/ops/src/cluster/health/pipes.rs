@@ -89,6 +89,17 @@ fn missing_input(state: &State, name: &str, snapshot: &ClusterSnapshot) -> Optio
 
 pub(super) fn diagnose(state: &State, snapshot: &ClusterSnapshot) -> Vec<Finding> {
     let (mut findings, mut not_running) = (Vec::new(), Vec::new());
+    if let Some(reason) = &state.deposed
+        && state.pipes.values().any(|pipe| pipe.is_paused)
+    {
+        // A standby that has been failed back is meant to be in this state.
+        let is_standby = snapshot.topics.contains_key(&TopicName::new(keld_links::MIRRORED_PIPES));
+        findings.push(Finding::new(
+            if is_standby { Severity::Note } else { Severity::Critical },
+            format!("the pipes were paused, because {reason}"),
+            "send the clients to the other cluster, and mirror it here with a link",
+        ));
+    }
     for (name, _) in state.pipes.iter().filter(|(_, pipe)| !pipe.is_paused) {
         if let Some(reason) = state.stranded.get(name) {
             findings.push(Finding::new(

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use keld_client::Admin;
-use keld_diagnostics::{ProducerIdClient, StorageStatus};
+use keld_diagnostics::{ProducerIdClient, StorageStatus, Truncation};
 use keld_node_requests::DescribeStorage;
 use keld_types::BrokerId;
 use serde::Serialize;
@@ -111,20 +111,46 @@ fn scrub(id: BrokerId, status: &StorageStatus) -> Option<Finding> {
     })
 }
 
-fn truncations(id: BrokerId, status: &StorageStatus) -> Option<Finding> {
-    let count = status.truncations.len() + status.omitted_truncations;
-    let files = status.truncations.iter().map(|it| {
-        let kept = if it.is_complete { "kept" } else { "only partly kept" };
-        format!("{} (offsets {} to {}, {kept} in {})", it.partition, it.from, it.to - 1, it.path)
-    });
-    (count > 0).then(|| {
+fn truncations(id: BrokerId, status: &StorageStatus) -> impl Iterator<Item = Finding> {
+    let files = |is_by_link: bool| -> Vec<String> {
+        let describe = |it: &Truncation| {
+            let kept = if it.is_complete { "kept" } else { "only partly kept" };
+            format!(
+                "{} (offsets {} to {}, {kept} in {})",
+                it.partition,
+                it.from,
+                it.to - 1,
+                it.path
+            )
+        };
+        status.truncations.iter().filter(|it| it.is_by_link == is_by_link).map(describe).collect()
+    };
+    let (lost, saved) = (files(false), files(true));
+    // The broker lists a link's truncations last, so it omits those first.
+    let omitted = status.omitted_truncations;
+    let (lost_count, saved_count) = if saved.is_empty() {
+        (lost.len() + omitted, 0)
+    } else {
+        (lost.len(), saved.len() + omitted)
+    };
+
+    let lost = (lost_count > 0).then(|| {
         let what = format!(
             "broker {id} truncated committed records {}, because the leader did not have them",
-            plural(count, "time")
+            plural(lost_count, "time")
         );
         let remedy = "recover the records from these files if they are needed, then delete the files; see \"Committed records were truncated\" in the troubleshooting guide";
-        Finding::new(Severity::Critical, what, remedy).about(files.collect())
-    })
+        Finding::new(Severity::Critical, what, remedy).about(lost)
+    });
+    let saved = (saved_count > 0).then(|| {
+        let what = format!(
+            "broker {id} has {} with records that a failover or failback truncated",
+            plural(saved_count, "file")
+        );
+        let remedy = "read them on that broker with `keld log dump --print FILE`, and delete them when they are no longer needed";
+        Finding::new(Severity::Note, what, remedy).about(saved)
+    });
+    lost.into_iter().chain(saved)
 }
 
 fn producer_ids(id: BrokerId, client: &ProducerIdClient) -> Option<Finding> {
@@ -186,12 +212,13 @@ mod tests {
         };
         let status = StorageStatus {
             scrub_interval_ms: Some(DAY_MS),
-            truncations: vec![keld_diagnostics::Truncation {
+            truncations: vec![Truncation {
                 partition: "t-0".to_owned(),
                 from: 2,
                 to: 4,
                 path: "/copy".to_owned(),
                 is_complete: true,
+                is_by_link: false,
             }],
             producers: vec![client(PRODUCER_IDS_MAX), client(PRODUCER_IDS_MAX - 1)],
             ..StorageStatus::default()

@@ -109,9 +109,10 @@ struct Progress<'a> {
 impl Matches {
     fn new(selection: &Selection) -> Self {
         match selection {
-            Selection::All | Selection::ReplacedRows(_) | Selection::OlderEvents(_) => {
-                Self::default()
-            }
+            Selection::All
+            | Selection::ReplacedRows(_)
+            | Selection::OlderEvents(_)
+            | Selection::Replayed(_) => Self::default(),
             Selection::Keys(keys) => Self { unseen_keys: keys.clone(), ..Self::default() },
             Selection::Condition(search) => {
                 Self { unseen_fields: search.value_fields().to_vec(), ..Self::default() }
@@ -289,6 +290,11 @@ impl ReplicaScan<'_> {
         self.partition.partition
     }
 
+    /// Whether other records replace the selected ones, so that their keys stay.
+    fn is_replacing(&self) -> bool {
+        matches!(self.selection, Selection::ReplacedRows(_) | Selection::Replayed(_))
+    }
+
     /// Returns the batches from `at` on, and the offset of the next fetch.
     async fn fetch(&self, at: i64, end: i64) -> Result<(Vec<RecordBatch>, i64), Failure> {
         let client = self.scanner.admin.client();
@@ -361,7 +367,7 @@ impl ReplicaScan<'_> {
                 }
             };
             // In a compacted topic, whole keys are erased, and a tombstone stays.
-            if !self.scanner.is_compacted && self.follower.is_none() {
+            if !self.scanner.is_compacted && self.follower.is_none() && !self.is_replacing() {
                 self.track_changes(&record, is_match).await;
             }
             if is_match {
@@ -384,6 +390,7 @@ impl ReplicaScan<'_> {
                 record.value.is_some() && current.has_replaced(self.index(), record.offset)
             }
             Selection::OlderEvents(rows) => rows.has_replaced(self.index(), record),
+            Selection::Replayed(replaced) => replaced.has(self.index(), record),
             Selection::Condition(_) if is_tombstone => false,
             Selection::Condition(search) => self.satisfies(search, header, record).await?,
         })
@@ -455,8 +462,7 @@ impl ReplicaScan<'_> {
             self.matches.originals.add(index, &record);
         }
 
-        let deletes_key =
-            self.scanner.is_compacted && !matches!(self.selection, Selection::ReplacedRows(_));
+        let deletes_key = self.scanner.is_compacted && !self.is_replacing();
         let Some(key) = record.key.filter(|_| deletes_key) else { return };
         // A copy, because the record's key keeps its whole fetch response in memory.
         let key = (index, Bytes::copy_from_slice(&key));

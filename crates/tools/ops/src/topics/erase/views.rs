@@ -166,7 +166,7 @@ impl ViewErasure<'_> {
         report: &EraseReport,
     ) -> Result<Option<Obstacle>, Failure> {
         if self.cleaning != ViewCleaning::All
-            && let Some(effect) = self.side_effect(view).await?
+            && let Some(effect) = rebuild_effect(self.admin, view).await?
         {
             return Ok(Some(Obstacle {
                 reason: format!("--clean-views=all rebuilds it, but {effect}"),
@@ -183,40 +183,6 @@ impl ViewErasure<'_> {
         Ok(Some(Obstacle { reason, next }))
     }
 
-    async fn side_effect(&self, view: &Value) -> Result<Option<String>, Failure> {
-        if view["is_materialized"] != true {
-            return Ok(Some("the stream's consumers then get all its rows again".to_owned()));
-        }
-        for input in inputs(view) {
-            let topic = input["topic"].as_str().unwrap_or_default();
-            if input["rows"] == "view" || !view["refresh_ms"].is_null() {
-                continue;
-            }
-
-            let starts: i64 =
-                bounds(self.admin, &TopicName::new(topic)).await?.values().map(|it| it.0).sum();
-            let is_compacted = input["rows"] == "records" && self.is_compacted(topic).await?;
-            if is_compacted || starts > view["input_starts"][topic].as_i64().unwrap_or(0) {
-                return Ok(Some(format!(
-                    "it then loses the older records that {topic} no longer has"
-                )));
-            }
-        }
-        Ok(None)
-    }
-
-    async fn is_compacted(&self, topic: &str) -> Result<bool, Failure> {
-        let topic = TopicName::new(topic);
-        let entries = self.admin.describe_config(&[resource(&topic)], "cleanup.policy").await?;
-        match entries.into_values().find_map(|entry| entry.value) {
-            Some(policy) => Ok(policy.contains("compact")),
-            // The permissions to erase do not include those to describe configs.
-            None => {
-                Ok(Brokers::ask(self.admin, &topic, &BTreeSet::new()).await?.topic.is_compacted)
-            }
-        }
-    }
-
     async fn clean(
         &self,
         (name, view): (&str, &Value),
@@ -226,10 +192,10 @@ impl ViewErasure<'_> {
         let admin = self.admin;
         monitor.note(&format!("rebuilding SQL view {name}"));
         // A rebuild that had begun before may have read the erased records.
-        self.await_rebuilt(name).await?;
+        await_rebuilt(admin, name).await?;
         let reason = format!("records of {} were erased", report.topic);
         change_view(admin, name, |view| view["rebuild"] = reason.into()).await?;
-        self.await_rebuilt(name).await?;
+        await_rebuilt(admin, name).await?;
 
         let topic = TopicName::new(name);
         // A stream's old rows are below its start offsets, which every erasure removes.
@@ -251,25 +217,56 @@ impl ViewErasure<'_> {
         }
         Ok(())
     }
+}
 
-    async fn await_rebuilt(&self, name: &str) -> Outcome {
-        let mut polling = Polling::every(self.admin, POLL_INTERVAL).within(STOPPED_TIMEOUT);
-        loop {
-            let views = visible_views(self.admin).await?;
-            let mut views =
-                views.ok_or_else(|| Failure::failed("this user may not read its state"))?;
-            let Some((view, problem)) = views.remove(name) else { return Ok(()) };
-            if view.rebuild.is_none() && !view.has_replacement() {
-                return Ok(());
-            }
+/// The side effect of a rebuild of `view`, besides computing its rows again.
+pub(crate) async fn rebuild_effect(admin: &Admin, view: &Value) -> Result<Option<String>, Failure> {
+    if view["is_materialized"] != true {
+        return Ok(Some("the stream's consumers then get all its rows again".to_owned()));
+    }
+    for input in inputs(view) {
+        let topic = input["topic"].as_str().unwrap_or_default();
+        if input["rows"] == "view" || !view["refresh_ms"].is_null() {
+            continue;
+        }
 
-            if view.rebuild.is_some() && view.has_working_server {
-                polling = polling.within(STOPPED_TIMEOUT);
-            }
-            if !polling.wait().await {
-                let cause = problem.map_or_else(|| "it is being replaced".to_owned(), |it| it.what);
-                return Err(Failure::failed(format!("it has not been rebuilt yet: {cause}")));
-            }
+        let starts: i64 =
+            bounds(admin, &TopicName::new(topic)).await?.values().map(|it| it.0).sum();
+        let is_compacted = input["rows"] == "records" && is_compacted(admin, topic).await?;
+        if is_compacted || starts > view["input_starts"][topic].as_i64().unwrap_or(0) {
+            return Ok(Some(format!("it then loses the older records that {topic} no longer has")));
+        }
+    }
+    Ok(None)
+}
+
+async fn is_compacted(admin: &Admin, topic: &str) -> Result<bool, Failure> {
+    let topic = TopicName::new(topic);
+    let entries = admin.describe_config(&[resource(&topic)], "cleanup.policy").await?;
+    match entries.into_values().find_map(|entry| entry.value) {
+        Some(policy) => Ok(policy.contains("compact")),
+        // The permissions to erase do not include those to describe configs.
+        None => Ok(Brokers::ask(admin, &topic, &BTreeSet::new()).await?.topic.is_compacted),
+    }
+}
+
+/// Waits until the view `name` is neither being rebuilt nor replaced.
+pub(crate) async fn await_rebuilt(admin: &Admin, name: &str) -> Outcome {
+    let mut polling = Polling::every(admin, POLL_INTERVAL).within(STOPPED_TIMEOUT);
+    loop {
+        let views = visible_views(admin).await?;
+        let mut views = views.ok_or_else(|| Failure::failed("this user may not read its state"))?;
+        let Some((view, problem)) = views.remove(name) else { return Ok(()) };
+        if view.rebuild.is_none() && !view.has_replacement() {
+            return Ok(());
+        }
+
+        if view.rebuild.is_some() && view.has_working_server {
+            polling = polling.within(STOPPED_TIMEOUT);
+        }
+        if !polling.wait().await {
+            let cause = problem.map_or_else(|| "it is being replaced".to_owned(), |it| it.what);
+            return Err(Failure::failed(format!("it has not been rebuilt yet: {cause}")));
         }
     }
 }
