@@ -9,6 +9,7 @@ import sys
 import time
 from pathlib import Path
 
+import measure_failover
 import measure_idle
 import measure_lookup
 import measure_nexmark
@@ -23,6 +24,7 @@ MEASURES = {
     "nexmark": measure_nexmark.measure,
     "idle": measure_idle.measure,
     "lookup": measure_lookup.measure,
+    "failover": measure_failover.measure,
 }
 
 RELEASE = Path("target/release")
@@ -95,9 +97,9 @@ def main() -> int:
             publish(result, raw)
         tables.append(f"## {name} ({raw['duration_s']} s)\n\n{result.table()}\n{result.workload}\n")
         lines.append(json.dumps(raw, ensure_ascii=False))
-        verdicts += [f"{name:8}{verdict}" for figure in result.figures if (verdict := figure.verdict())]
+        verdicts += [f"{name:10}{verdict}" for figure in result.figures if (verdict := figure.verdict())]
 
-    print(*tables, *lines, "", *verdicts, *(f"{name:8}FAILED" for name in failed), sep="\n")
+    print(*tables, *lines, "", *verdicts, *(f"{name:10}FAILED" for name in failed), sep="\n")
     if options.baseline:
         progress("the documentation is unchanged, because it shows no baseline")
     elif not is_published:

@@ -80,7 +80,7 @@ class Testbed:
 
 
 @contextmanager
-def open_testbed(options: Options) -> Iterator[Testbed]:
+def open_testbed(options: Options, *overrides: str) -> Iterator[Testbed]:
     """Starts an empty broker. Its data is deleted when the block ends."""
     with tempfile.TemporaryDirectory(dir=options.work_directory) as name:
         directory = Path(name).resolve()
@@ -89,6 +89,7 @@ def open_testbed(options: Options) -> Iterator[Testbed]:
         command += ["--data", directory / "data", "--override", "keld.http.listeners="]
         # With the 0 of `keld dev`, a view's second thread can miss the first rebalance and idle for seconds.
         command += ["--override", f"group.initial.rebalance.delay.ms={REBALANCE_DELAY_MS}"]
+        command += [f"--override={override}" for override in overrides]
         config = {"autoinstall_known_extensions": False, "temp_directory": str(directory / "duckdb")}
         with start(command, directory / "keld.log") as broker, duckdb.connect(config=config) as database:
             database.execute("SET enable_progress_bar = false")

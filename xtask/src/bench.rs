@@ -51,7 +51,7 @@ Options:
 
 In place of a scenario:
   report           regenerate the tables and charts from the raw results
-  sql              measure SQL against DuckDB and Flink; see `cargo xtask bench sql --help`
+  sql              measure SQL and application failover; see `cargo xtask bench sql --help`
 
 Requires JDK 25, Maven 3.10, and for librdkafka cc, make and OpenSSL (Debian: libssl-dev).
 `logs` also needs rsyslog with its Kafka output (Debian: rsyslog-kafka).

@@ -31,6 +31,7 @@ Measures:
   nexmark         throughput and memory of 21 Nexmark queries, beside Flink SQL
   idle            CPU time, descriptors and latency of 45 idle views
   lookup          rate and latency of lookups among 10 million keys, beside PostgreSQL
+  failover        the shop's cut age, its recovery time, and the cost of the link's marks
 
 Options:
   --scale FACTOR  multiply data sizes and idle times, such as 0.1 for a smoke test [default: 1]
@@ -41,7 +42,7 @@ Options:
   --resume        continue an interrupted run of nexmark with the same binaries
   --binaries DIR  use keld and keld-sql from DIR instead of building them in target/release
 
-Requires Python 3.14, for nexmark JDK 25 and Maven 3.10, and for lookup PostgreSQL's server.
+Requires Python 3.14, for nexmark JDK 25 and Maven 3.10, and for lookup and failover PostgreSQL's server.
 ";
 
 pub(super) fn run(arguments: &[String]) -> Result<()> {
@@ -52,7 +53,8 @@ pub(super) fn run(arguments: &[String]) -> Result<()> {
     }
     let mut script = Command::new(python()?);
     script.args(["-B", "bench/sql/sql_bench.py", "--work-directory", DIRECTORY]);
-    let runs_nexmark = has("nexmark") || !(has("scan") || has("idle") || has("lookup"));
+    let runs_nexmark =
+        has("nexmark") || !["scan", "idle", "lookup", "failover"].into_iter().any(has);
     if runs_nexmark && !has("--baseline") && !has("--keld-only") {
         script.arg("--flink-class-path").arg(flink_class_path()?);
     }

@@ -2,6 +2,7 @@
 //! Python's and their oracles are DuckDB and PostgreSQL.
 
 mod column_types;
+mod failover;
 mod key_lookups;
 mod late_records;
 mod operators;

@@ -35,6 +35,10 @@ pub(super) fn check(visitor: &mut Visitor, target: &Target<'_>) {
     visitor.see("keld link describe west");
     let read = || keld(&here, &["consume", "west-orders", "-o", "beginning", "-e"], "");
     eventually("the record is mirrored", || (!read().is_empty()).then_some(()).ok_or("not yet"));
+    visitor.press("Run drill");
+    visitor.see("a failover would have lost");
+    visitor.see("no pipe or view would continue");
+    visitor.picture("link-readiness");
     visitor.press("Delete");
     visitor.answer("Delete");
     visitor.see("west has mirrors");

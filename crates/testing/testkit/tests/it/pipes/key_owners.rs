@@ -98,3 +98,31 @@ fn a_log_of_changes_deletes_the_keys_that_a_migration_has_rewritten() {
     // Both rows again, and the delete of `a`.
     await_lines(5);
 }
+
+#[test]
+fn a_source_that_restarts_within_a_transaction_deletes_no_key_that_another_row_has_taken() {
+    let schema = "CREATE TABLE users (id int PRIMARY KEY, email text); \
+                  ALTER TABLE users REPLICA IDENTITY FULL; \
+                  CREATE TABLE filler (id int PRIMARY KEY, email text, large text)";
+    let rows = "INSERT INTO users VALUES (1, 'a'), (2, 'b')";
+    let test = Fixture::without_source(schema, rows, &[]);
+    let await_emails = |expected: &[&str]| {
+        let expected: Vec<_> = expected.iter().map(ToString::to_string).collect();
+        await_equal("the topic", &expected, || emails(&test.node, "db.public.users"));
+    };
+    test.database.follow(&test.node, "db", &["step.1=key .after.email"]);
+    await_emails(&["a", "b"]);
+
+    // The inserts fill a batch, and the pipe stops at the update, which lacks its old row.
+    test.database.sql(
+        "UPDATE users SET email = 'b' WHERE id = 1; \
+         INSERT INTO filler SELECT n, n, repeat('x', 900000) FROM generate_series(1, 5) n; \
+         UPDATE filler SET email = 'x' WHERE id = 1; UPDATE users SET email = 'c' WHERE id = 2",
+    );
+    test.await_status("db", "failed", "cannot find the key");
+    await_emails(&["b"]);
+
+    let steps = ["step.1=filter .source.table = users", "step.2=key .after.email", "--replace"];
+    test.database.try_follow(&test.node, "db", &steps).expect("replaced");
+    await_emails(&["b", "c"]);
+}

@@ -111,8 +111,8 @@ fn pipes_continue_in_another_cluster_without_duplicates_or_a_missed_delete() {
 
     test.node = third;
     test.keld(&["link", "failover", "west"]);
+    // Without a cut, which a new link may lack, the pipes are paused.
     for pipe in ["copy", "db", "history"] {
-        test.await_status(pipe, "paused", "");
         test.keld(&["pipe", "resume", pipe]);
     }
     eventually("the topics have the delete and the new snapshots", || {

@@ -227,3 +227,33 @@ fn a_redrive_keeps_the_newer_value_of_another_input() {
     redrive(&node, "p", &[]).expect("it ends");
     assert!(await_records(&node, "o", 1)[0].contains(r#""m":14"#));
 }
+
+#[test]
+fn a_table_is_failed_while_one_of_its_changes_is_a_dead_letter() {
+    let folder = tempfile::tempdir().expect("a directory");
+    let node = node(folder.path());
+    let insert = |id: u32, count: Value| {
+        let event = json!({ "op": "c", "after": { "id": id, "count": count } });
+        run(&node, &format!("produce rows -k {id}"), &format!("{event}\n"));
+    };
+    insert(1, json!("many"));
+    insert(2, json!(2));
+    let settings = ["from=rows", "to=doubled", "step.1=compute .after.count = .after.count * 2"];
+    create(&node, "doubled", &settings);
+    let await_failed = |is_failed: bool| {
+        eventually("the table has its state", || {
+            let report = run(&node, "pipe explain doubled -o json", "");
+            let has = |text| report.contains(text) == is_failed;
+            let is_met = has(r#""state": "failed""#) && has("redrive doubled-errors --execute");
+            is_met.then_some(()).ok_or(report)
+        });
+    };
+    await_failed(true);
+    assert_eq!(read(&node, "doubled", "%k\n"), ["2"]);
+
+    replace(&node, "doubled", &settings[..2]);
+    await_failed(true);
+    redrive(&node, "doubled", &[]).expect("redriven");
+    await_failed(false);
+    assert_eq!(read(&node, "doubled", "%k\n"), ["2", "1"]);
+}

@@ -102,7 +102,7 @@ fn govern(visitor: &mut Visitor, bootstrap: &str) {
 
     visitor.go("access/roles");
     visitor.press("Create role");
-    visitor.fill("Principal", "Role:billing");
+    visitor.fill("Role", "billing");
     visitor.fill("Resource name", "clo*");
     visitor.answer("Create");
     visitor.see("may READ any topic with prefix clo");

@@ -149,12 +149,19 @@ fn a_link_mirrors_schemas_and_acls_from_a_secured_source_and_both_clusters_write
     });
     assert_eq!(produce(&mut drivers[1], "both", 0, &numbered(1, "more")), [10]);
 
-    // `_schemas` fails over like any other topic, and schema ids continue.
+    // `_schemas` fails over like any other topic, and skips the IDs that lost schemas may have.
     link(&east, "failover west _schemas");
-    eventually("a new schema has the next id", || {
+    eventually("a new schema has an unused ID", || {
         let (status, answer) =
             call(&at_east, "POST", "/subjects/c/versions", &schema("bytes")).expect("an answer");
-        if status == 200 && answer["id"] == 3 { Ok(()) } else { Err(answer) }
+        if status == 200 && answer["id"] == 10_003 { Ok(()) } else { Err(answer) }
+    });
+    // A repeated failover cannot know whether the first one got that far.
+    link(&east, "failover west _schemas");
+    eventually("the IDs are skipped again", || {
+        let (status, answer) =
+            call(&at_east, "POST", "/subjects/d/versions", &schema("float")).expect("an answer");
+        if status == 200 && answer["id"] == 20_004 { Ok(()) } else { Err(answer) }
     });
 
     // `verify` finds a record that changed on disk and reports its offset.

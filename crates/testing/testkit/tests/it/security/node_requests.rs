@@ -34,6 +34,7 @@ const ERASE_TOPIC: Needs = (ResourceType::Topic, &[Read, Delete]);
 const DESCRIBE_TOPIC: Needs = (ResourceType::Topic, &[AclOperation::Describe]);
 const COUNT_USERS: Needs = (ResourceType::Topic, &[Delete]);
 const CONSUME: Needs = (ResourceType::Group, &[Read]);
+const MIRROR_PIPES: Needs = (ResourceType::Topic, &[Read]);
 const RUN_VIEWS: Needs = (ResourceType::Topic, &[Read, Write]);
 
 /// The body of each request as it is sent, with its permissions.
@@ -50,6 +51,12 @@ pub(crate) const REQUESTS: &[(&str, Needs)] = &[
     (r#"{"watch":{"subject":"cluster","duration_ms":0}}"#, READ_NODE),
     (r#"{"describe_link":{"link":"west"}}"#, READ_NODE),
     (r#"{"compare_with_source":{"link":"west","topic":"t"}}"#, READ_NODE),
+    (r#"{"read_source_offsets":{}}"#, MIRROR_PIPES),
+    (r#"{"read_source_commits":{"reader":"west","after":null}}"#, MIRROR_PIPES),
+    (r#"{"apply_cut":{"link":"west","step":"preview"}}"#, READ_NODE),
+    (r#"{"apply_cut":{"link":"west","step":"truncate"}}"#, ALTER_NODE),
+    (r#"{"apply_cut":{"link":"west","step":"move_groups"}}"#, ALTER_NODE),
+    (r#"{"drill_pipes":{"source":"a"}}"#, MIRROR_PIPES),
     (r#"{"digest_log":{"topic":"t","partition":0,"from":0,"to":9,"each":4}}"#, READ_NODE),
     (r#"{"describe_balancer":{"is_watched":false}}"#, READ_NODE),
     (r#"{"describe_produce_latency":{}}"#, READ_NODE),
@@ -102,7 +109,7 @@ fn exactly((resource, operations): Needs) -> Acls {
 }
 
 /// The ACLs that grant everything but `operation`. On the topic they also deny the other way to a
-/// lease, and to unread records.
+/// lease, to unread records, and to all pipes.
 fn all_but(resource: ResourceType, operation: AclOperation) -> Acls {
     let mut acls = vec![
         (Permission::Allow, ResourceType::Cluster, All),
@@ -114,6 +121,11 @@ fn all_but(resource: ResourceType, operation: AclOperation) -> Acls {
         (ResourceType::Topic, Delete) => acls.push((Permission::Deny, resource, AlterConfigs)),
         (ResourceType::Topic, AclOperation::Describe) => {
             acls.push((Permission::Deny, ResourceType::Cluster, ClusterAction));
+        }
+        (ResourceType::Topic, Read) => {
+            acls.extend(
+                [Alter, ClusterAction].map(|it| (Permission::Deny, ResourceType::Cluster, it)),
+            );
         }
         _ => {}
     }
@@ -186,7 +198,9 @@ fn every_request_needs_each_of_its_permissions_and_no_other() {
             };
             creations.push(acl.to_creation());
             if resource_type == ResourceType::Topic {
-                creations.push(Acl { name: "_keld-sql-".to_owned(), ..acl }.to_creation());
+                for name in ["_keld-sql-", "/pipes/definitions"] {
+                    creations.push(Acl { name: name.to_owned(), ..acl.clone() }.to_creation());
+                }
             }
         }
     }

@@ -4,11 +4,13 @@
 use super::certificate_files::CertificateFiles;
 use super::fixture::{PASSWORD, SecuredNode, keld};
 use super::http_access::node::{basic, send};
-use keld_testkit::{eventually, free_port, now_ms};
+use crate::pipes::Killed;
+use keld_testkit::{eventually, free_port, now_ms, setup};
 use serde_json::{Value, json};
 use std::fs;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpListener;
+use std::process::{Command, Stdio};
 use tempfile::TempDir;
 
 struct Cluster {
@@ -32,6 +34,7 @@ fn tenants_share_the_pipes_of_a_node_and_nothing_else() {
     files_and_own_listeners_need_a_grant(&cluster);
     references_need_the_list_and_a_grant(&cluster);
     senders_need_write_on_routed_topics(&cluster);
+    a_standalone_pipe_notices_another_target_and_a_recreated_input(&cluster);
     a_later_token_replaces_the_groups(&cluster);
     a_revoked_certificate_stops_its_pipes(&cluster);
     a_deleted_users_pipes_wait_for_a_new_owner(&cluster);
@@ -280,6 +283,61 @@ fn senders_need_write_on_routed_topics(cluster: &Cluster) {
     cluster.ok("admin", "pipe pause web");
     let squat = format!("pipe create anna.web -c source=http -c source.listen={at} -c to=anna.out");
     cluster.denied("anna", &squat);
+}
+
+fn a_standalone_pipe_notices_another_target_and_a_recreated_input(cluster: &Cluster) {
+    let log = cluster.path("standalone.log");
+    let start = |name: &str, to: &str| {
+        let settings = format!("from=anna.local\nto=anna.{to}\nerrors.topic=anna.errors\n");
+        let file = cluster.secured.file(&format!("{name}.properties"), &settings);
+        let mut command = Command::new(setup::keld_binary().expect("the binary"));
+        command.args(["pipe", "run", &file, "-b", &cluster.secured.address("OPEN")]);
+        command
+            .arg("--command-config")
+            .arg(cluster.secured.node.directory().join("anna.properties"));
+        command.stdout(Stdio::null()).stderr(fs::File::create(&log).expect("created"));
+        Killed(command.spawn().expect("keld runs"))
+    };
+    let copy = |name: &str, to: &str| {
+        let mut pipe = start(name, to);
+        eventually("the pipe has committed", || {
+            let (_, copied) = cluster.run("admin", &format!("consume anna.{to} -o beginning -e"));
+            let (_, lag) = cluster.run("admin", &format!("group lag keld-pipe-{name} -o json"));
+            let is_done = copied.contains("{\"id\":1}") && lag.contains("\"committed\": 1");
+            is_done.then_some(()).ok_or_else(|| fs::read_to_string(&log).expect("read"))
+        });
+        Command::new("kill").arg(pipe.0.id().to_string()).status().expect("kill runs");
+        pipe.0.wait().expect("it ends");
+    };
+    let refuse = |name: &str, to: &str, reason: &str| {
+        let _pipe = start(name, to);
+        eventually(reason, || {
+            let text = fs::read_to_string(&log).expect("read");
+            text.contains(reason).then_some(()).ok_or(text)
+        });
+    };
+    cluster.produce("anna.local");
+    cluster.ok("admin", "acl add anna all -g keld-pipe-local* --transactional-id keld-pipe-local*");
+
+    cluster.ok("admin", "acl remove anna -t __keld_pipes");
+    eventually("the ACL is gone", || {
+        let (is_good, output) = cluster.run("anna", "consume __keld_pipes -e");
+        (!is_good).then_some(()).ok_or(output)
+    });
+    copy("local1", "first");
+    refuse("local1", "second", "has written to another target before");
+
+    cluster.grant("anna");
+    eventually("the ACL applies", || {
+        let (is_good, output) = cluster.run("anna", "consume __keld_pipes -e");
+        is_good.then_some(()).ok_or(output)
+    });
+    copy("local2", "third");
+    copy("local2", "fourth");
+    cluster.produce("anna.local");
+    cluster.ok("admin", "topic delete anna.local --force");
+    cluster.produce("anna.local");
+    refuse("local2", "fourth", "topic anna.local was recreated");
 }
 
 fn a_later_token_replaces_the_groups(cluster: &Cluster) {
