@@ -3,6 +3,8 @@
 use crate::connection::Connection;
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
+use keld_wire::messages::DescribeQuorumRequest;
+use keld_wire::messages::describe_quorum_request::{PartitionData, TopicData};
 use keld_wire::{Decode, Decoder, ResponseHeader, Rpc, encode_request};
 use std::time::Duration;
 
@@ -26,4 +28,14 @@ pub fn ask_at<R: Rpc>(address: &str, request: R, version: i16) -> Result<R::Resp
     let header = ResponseHeader::decode(&mut answer, header_version)?;
     ensure!(header.correlation_id == 1, "the response belongs to another request");
     Ok(R::Response::decode(&mut answer, version)?)
+}
+
+/// The request for the state of the metadata log's quorum.
+pub(crate) fn describe_metadata_quorum() -> DescribeQuorumRequest {
+    let topics = vec![TopicData {
+        topic_name: "__cluster_metadata".into(),
+        partitions: vec![PartitionData::default()],
+        ..TopicData::default()
+    }];
+    DescribeQuorumRequest { topics, ..DescribeQuorumRequest::default() }
 }

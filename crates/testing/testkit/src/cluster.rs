@@ -19,8 +19,7 @@ use crate::virtual_switch::Switch;
 use crate::wait::eventually_within;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use keld_wire::Rpc;
-use keld_wire::messages::describe_quorum_request::{PartitionData, TopicData};
-use keld_wire::messages::{DescribeQuorumRequest, MetadataRequest};
+use keld_wire::messages::MetadataRequest;
 use network_route::Route;
 use partition_state::{metadata_of, states};
 use rustix::process::Signal;
@@ -451,14 +450,7 @@ impl TestCluster {
     #[track_caller]
     pub fn await_controller(&self, but: Option<i32>) -> i32 {
         eventually_within("there is an active controller", TIMEOUT, || {
-            let partition = PartitionData { partition_index: 0, ..PartitionData::default() };
-            let topics = vec![TopicData {
-                topic_name: "__cluster_metadata".into(),
-                partitions: vec![partition],
-                ..TopicData::default()
-            }];
-            let answer =
-                self.ask(DescribeQuorumRequest { topics, ..DescribeQuorumRequest::default() })?;
+            let answer = self.ask(crate::admin::describe_metadata_quorum())?;
             let leader = answer.topics.first().and_then(|topic| topic.partitions.first());
             let leader = leader.map_or(-1, |partition| partition.leader_id);
             ensure!(leader >= 0 && Some(leader) != but, "{answer:?}");

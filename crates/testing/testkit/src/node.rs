@@ -4,7 +4,7 @@
 //! With [`Layout::Dedicated`], a second process runs the controller. That process starts, stops and
 //! is killed with the broker.
 
-use crate::admin::ask_at;
+use crate::admin::{ask_at, describe_metadata_quorum};
 use crate::connection::Connection;
 use crate::controller_layout::{self, Layout, Options};
 use crate::node_id_and_roles::{Member, Roles};
@@ -263,10 +263,10 @@ impl TestNode {
             && !self.options.properties.iter().any(sets_identity)
     }
 
-    /// Waits until the broker has applied every change that its dedicated controller has made. A
-    /// combined Keld node does so before it responds, so this returns at once for it.
+    /// Waits until the broker has applied every change that its controller has made. A combined
+    /// Keld node does so before it responds, so this returns at once for it.
     pub fn await_metadata(&self) {
-        let offset_at = |address: String| {
+        let applied_at = |address: String| {
             let request = ApiVersionsRequest {
                 client_software_name: "testkit".into(),
                 client_software_version: "1".into(),
@@ -274,14 +274,22 @@ impl TestNode {
             };
             ask_at(&address, request, 3).map(|response| response.finalized_features_epoch)
         };
-        if self.controller.is_some() {
-            let wanted = eventually("the controller responds", || offset_at(self.controller()));
-            eventually("the broker has the controller's metadata", || {
-                let applied = offset_at(self.bootstrap())?;
-                ensure!(applied >= wanted, "offset {applied} of {wanted}");
-                Ok(())
-            });
-        }
+        // Kafka's controller reports only the offset of its last change of features there.
+        let committed = || {
+            let response = ask_at(&self.controller(), describe_metadata_quorum(), 0)?;
+            let log = response.topics.first().and_then(|topic| topic.partitions.first());
+            log.map(|it| it.high_watermark - 1).with_context(|| format!("{response:?}"))
+        };
+        let wanted = match self.broker() {
+            Broker::Keld if self.controller.is_none() => return,
+            Broker::Keld => eventually("the controller responds", || applied_at(self.controller())),
+            Broker::Kafka | Broker::OlderKafka => eventually("the controller responds", committed),
+        };
+        eventually("the broker has the controller's metadata", || {
+            let applied = applied_at(self.bootstrap())?;
+            ensure!(applied >= wanted, "offset {applied} of {wanted}");
+            Ok(())
+        });
     }
 
     /// Waits for the process to exit on its own.

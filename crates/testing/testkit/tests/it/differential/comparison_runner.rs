@@ -29,6 +29,20 @@ const SIGN_ONLY: [&str; 12] = [
     "transaction_start_time_ms",
 ];
 
+/// The requests whose response can come before the broker has applied their change.
+const METADATA_CHANGES: [ApiKey; 10] = [
+    ApiKey::CreateTopics,
+    ApiKey::DeleteTopics,
+    ApiKey::CreatePartitions,
+    ApiKey::AlterConfigs,
+    ApiKey::IncrementalAlterConfigs,
+    ApiKey::CreateAcls,
+    ApiKey::DeleteAcls,
+    ApiKey::AlterClientQuotas,
+    ApiKey::AlterUserScramCredentials,
+    ApiKey::AlterPartitionReassignments,
+];
+
 /// How long to wait for a response before the request counts as unanswered, as happens when Kafka
 /// receives null records.
 const SILENCE: Duration = Duration::from_secs(8);
@@ -40,6 +54,8 @@ pub(crate) struct Side {
     /// The local IP address from which the test connects to the broker.
     host: Ipv4Addr,
     correlation_id: i32,
+    /// Whether the controller may have made a change that the broker has yet to apply.
+    has_changed_metadata: bool,
     /// The port of the SASL listener, if there is one.
     login_port: u16,
     uuids: BTreeMap<String, Uuid>,
@@ -93,6 +109,7 @@ impl Side {
             connection: None,
             host: Ipv4Addr::LOCALHOST,
             correlation_id: 0,
+            has_changed_metadata: false,
             login_port,
             uuids: BTreeMap::new(),
             texts: BTreeMap::new(),
@@ -141,12 +158,16 @@ impl Side {
 
     /// Sends a request and reads its response.
     fn ask(&mut self, request: &Request, version: i16) -> Result<Response, Outcome> {
-        self.node.await_metadata();
+        // For Kafka, waiting before each of thousands of requests would take too long.
+        if std::mem::take(&mut self.has_changed_metadata) || self.node.broker() == Broker::Keld {
+            self.node.await_metadata();
+        }
         self.ask_now(request, version)
     }
 
     /// Like [`ask`](Self::ask), without waiting for the broker to catch up with its controller.
     fn ask_now(&mut self, request: &Request, version: i16) -> Result<Response, Outcome> {
+        self.has_changed_metadata |= METADATA_CHANGES.contains(&request.api_key());
         self.correlation_id += 1;
         let id = self.correlation_id;
         let frame = encode_request(id, Some(Str::from("differential")), request, version)
