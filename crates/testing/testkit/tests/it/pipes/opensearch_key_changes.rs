@@ -14,13 +14,13 @@ use super::{create, node};
 
 type Documents = BTreeMap<String, Value>;
 
-/// Answers one request to `_mget` or `_bulk`, without versions.
+/// Answers one request to `_mget` or `_bulk`, without versions. One for the claim finds none.
 fn serve(mut stream: &TcpStream, documents: &Mutex<Documents>) -> Option<()> {
     let mut reader = BufReader::new(stream);
     let lines = reader.by_ref().lines().map_while(Result::ok);
     let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
     let length = |line: &String| line.to_lowercase().strip_prefix("content-length: ")?.parse().ok();
-    let body = reader.take(head.iter().find_map(length)?);
+    let body = reader.take(head.iter().find_map(length).unwrap_or(0));
     let mut values = serde_json::Deserializer::from_reader(body).into_iter::<Value>().flatten();
 
     let mut documents = documents.lock();
