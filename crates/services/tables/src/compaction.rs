@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use crate::column_mapping::partition_column;
 use crate::data_file::{Content, DataFile, EncodedFile, OffsetRange, Partition};
 use crate::datum::Datum;
 use crate::error::TableError;
@@ -10,7 +9,7 @@ use crate::iceberg_schema::Schema;
 use crate::key_positions::RowIndex;
 use crate::parquet_reader::{FileParts, Projection};
 use crate::parquet_writer::FileWriter;
-use crate::table::{OFFSET, Table};
+use crate::table::Table;
 
 /// The minimum number of consecutive small data files that a compaction merges.
 const FILES_MIN: usize = 8;
@@ -63,29 +62,6 @@ fn small_files(mut files: Vec<(OffsetRange, &DataFile)>, bytes_max: i64) -> Vec<
         }
     }
     Vec::new()
-}
-
-/// The position and the offset of each row of a data file that is from the topic's `partition`.
-pub fn row_offsets(
-    parts: &FileParts,
-    schema: &Schema,
-    partition: i32,
-) -> Result<Vec<(u32, i64)>, TableError> {
-    let columns =
-        [partition_column(schema), OFFSET].into_iter().filter_map(|name| schema.find(name));
-    let mut rows = Vec::new();
-    parts.read(
-        &Projection { fields: columns.cloned().collect(), rows: None },
-        &mut |row, values| {
-            if let [Datum::Long(index), Datum::Long(offset)] = values[..]
-                && index == i64::from(partition)
-            {
-                rows.push((row, offset));
-            }
-            Ok(())
-        },
-    )?;
-    Ok(rows)
 }
 
 /// Copies the live rows of data files of one table partition into a new file.

@@ -39,7 +39,7 @@ pub use column_mapping::{
     ColumnRules, ColumnUnits, Evolution, Layout, LostColumns, MigratedSource, Mode,
 };
 pub use column_setting::{COLUMN_SETTING_SYNTAX, parse_column_setting};
-pub use compaction::{FileRewriter, compaction_candidates, row_offsets};
+pub use compaction::{FileRewriter, compaction_candidates};
 pub use data_file::{DataFile, EncodedFile, OffsetRange, relative_path};
 pub use error::{RecordError, TableError};
 pub use iceberg_schema::Schema;
@@ -47,7 +47,7 @@ pub use key_changes::{committable_rows, unfinished_key_change};
 pub use key_positions::{FileKeys, PositionDeletes, RowIndex};
 pub use parquet_reader::{FileParts, Projection};
 pub use partition::{PartitionSpec, TimeTransform};
-pub use record_positions::RecordPositions;
+pub use record_positions::{RecordPositions, record_offsets, record_rows};
 pub use row_checksums::{KeySelection, RowChecksums};
 pub use row_encoding::write_data_files;
 pub use row_stages::{PendingRow, Record, Row, StoredValues};

@@ -1,4 +1,4 @@
-//! Finds the rows of certain records in a table's data files, so that a replay can remove them.
+//! Finds the rows of certain records in a table's data files, so that a replay or a failover can remove them.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +15,7 @@ use crate::parquet_reader::{FileParts, Projection};
 pub struct RecordPositions(pub BTreeSet<(i32, i64, i64)>);
 
 impl RecordPositions {
-    /// The columns that [`Self::rows_in`] reads, or `None` if the table lacks one.
+    /// The columns that [`record_rows`] reads, or `None` if the table lacks one.
     pub fn projection(schema: &Schema) -> Option<Projection> {
         let names = [partition_column(schema), OFFSET, TIME];
         let fields = names.into_iter().map(|name| schema.find(name).cloned());
@@ -24,32 +24,35 @@ impl RecordPositions {
 
     /// Whether `file` may have a row of these records.
     pub fn may_be_in(&self, file: &DataFile) -> bool {
-        // The rewrite of another engine's file has a name that starts at offset 0, whatever it has.
-        let Some(range) = OffsetRange::of_path(&file.path).filter(|it| it.first > 0) else {
-            return true;
-        };
+        let Some(range) = record_offsets(file) else { return true };
         let first = self.0.range((range.partition, range.first, i64::MIN)..).next();
         first.is_some_and(|(partition, offset, _)| {
             *partition == range.partition && *offset < range.next
         })
     }
+}
 
-    /// The sorted positions of their rows in a data file.
-    pub fn rows_in(
-        &self,
-        file: &FileParts,
-        projection: &Projection,
-    ) -> Result<Vec<u32>, TableError> {
-        let mut rows = Vec::new();
-        file.read(projection, &mut |position, values| {
-            if let [Datum::Long(partition), Datum::Long(offset), Datum::Long(time_us)] = values[..]
-                && let Ok(partition) = i32::try_from(partition)
-                && self.0.contains(&(partition, offset, time_us.div_euclid(1000)))
-            {
-                rows.push(position);
-            }
-            Ok(())
-        })?;
-        Ok(rows)
-    }
+/// The records that `file` can have rows of, if its name tells.
+pub fn record_offsets(file: &DataFile) -> Option<OffsetRange> {
+    // The rewrite of another engine's file has a name that starts at offset 0, whatever it has.
+    OffsetRange::of_path(&file.path).filter(|it| it.first > 0)
+}
+
+/// The sorted positions of the rows of a data file whose partition, offset and timestamp are wanted.
+pub fn record_rows(
+    file: &FileParts,
+    projection: &Projection,
+    mut is_wanted: impl FnMut(u32, (i32, i64, i64)) -> bool,
+) -> Result<Vec<u32>, TableError> {
+    let mut rows = Vec::new();
+    file.read(projection, &mut |position, values| {
+        if let [Datum::Long(partition), Datum::Long(offset), Datum::Long(time_us)] = values[..]
+            && let Ok(partition) = i32::try_from(partition)
+            && is_wanted(position, (partition, offset, time_us.div_euclid(1000)))
+        {
+            rows.push(position);
+        }
+        Ok(())
+    })?;
+    Ok(rows)
 }

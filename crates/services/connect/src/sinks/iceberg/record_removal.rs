@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use keld_tables::{Isolation, ManifestScope, RecordPositions, TableChange};
+use keld_tables::{Isolation, ManifestScope, RecordPositions, TableChange, record_rows};
 
 use super::catalog::ATTEMPTS_MAX;
 use super::compaction::Compactor;
@@ -51,7 +51,7 @@ impl Compactor<'_> {
         for file in files {
             let parts = self.catalog.store.fetch(&file, &projection).await?;
             let (wanted, projection) = (Arc::clone(records), projection.clone());
-            let search = move || wanted.rows_in(&parts, &projection);
+            let search = move || record_rows(&parts, &projection, |_, it| wanted.0.contains(&it));
             let rows = self.catalog.settings.compute(search).await??;
             if !rows.is_empty() {
                 self.rewrite_without(std::slice::from_ref(&file), &rows, &mut change).await??;

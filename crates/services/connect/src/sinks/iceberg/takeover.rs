@@ -7,8 +7,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use keld_tables::{
-    DataFile, Defect, FileRewriter, Isolation, ManifestScope, Mode, OffsetRange, Projection, Table,
-    TableChange, row_offsets,
+    DataFile, Defect, FileRewriter, Isolation, ManifestScope, Mode, Projection, RecordPositions,
+    Table, TableChange, record_offsets, record_rows,
 };
 use keld_types::TopicPartition;
 
@@ -100,9 +100,10 @@ impl Compactor<'_> {
         change: &mut TableChange,
     ) -> Result<(), PipeError> {
         let table = Arc::clone(&change.base);
+        let Some(projection) = RecordPositions::projection(table.schema()) else { return Ok(()) };
         self.load_deletes(&table).await?;
         let overlaps = |file: &&DataFile| {
-            OffsetRange::of_path(&file.path).is_none_or(|it| {
+            record_offsets(file).is_none_or(|it| {
                 it.partition == at.partition.partition.get()
                     && it.first < offsets.end
                     && offsets.start < it.next
@@ -112,13 +113,22 @@ impl Compactor<'_> {
         let mut seen = BTreeSet::new();
         for file in table.data_files().filter(overlaps) {
             let (settings, store) = (&self.catalog.settings, &self.catalog.store);
-            let parts = store.fetch(file, &Projection::all(table.schema())).await?;
-            let deleted = self.index.deleted(file);
-            let (base, index) = (Arc::clone(&table), at.partition.partition.get());
-            let read = move || row_offsets(&parts, base.schema(), index).map(|it| (it, parts));
-            let (mut rows, parts) = settings.compute(read).await??;
-            rows.retain(|(row, it)| offsets.contains(it) && deleted.binary_search(row).is_err());
-            if !rows.iter().all(|(_, offset)| seen.insert(*offset)) {
+            let parts = store.fetch(file, &projection).await?;
+            let (deleted, index) = (self.index.deleted(file), at.partition.partition.get());
+            let (projection, range) = (projection.clone(), offsets.clone());
+            let search = move || {
+                let mut found = Vec::new();
+                let rows = record_rows(&parts, &projection, |row, (partition, offset, _)| {
+                    let is_lost = partition == index
+                        && range.contains(&offset)
+                        && deleted.binary_search(&row).is_err();
+                    found.extend(is_lost.then_some(offset));
+                    is_lost
+                });
+                rows.map(|rows| (rows, found))
+            };
+            let (lost, found) = settings.compute(search).await??;
+            if !found.into_iter().all(|offset| seen.insert(offset)) {
                 self.catalog.store.discard(&change.added).await;
                 return Err(PipeError::data(format!(
                     "{} has offsets {} to {} of {}, which a failover has lost, and rows of an earlier \
@@ -132,33 +142,24 @@ impl Compactor<'_> {
                     position_note(&at.identity.topic_id, offsets.start)
                 )));
             }
-            if rows.is_empty() {
+            if lost.is_empty() {
                 continue;
             }
 
-            let lost: Vec<u32> = rows.into_iter().map(|(row, _)| row).collect();
-            let (base, source, token) = (Arc::clone(&table), file.clone(), settings.token());
-            let split = move || {
-                let without = |skipped: Vec<u32>, location: &str, token: &str| {
-                    let mut rewriter = FileRewriter::new(base.schema(), base.schema())?;
-                    rewriter.add(&source, &parts, &skipped)?;
-                    rewriter.finish(location, token)
-                };
-                let all = 0..u32::try_from(source.rows).unwrap_or(u32::MAX);
-                let others = all.filter(|row| lost.binary_search(row).is_err()).collect();
+            let parts = store.fetch(file, &Projection::all(table.schema())).await?;
+            let all = 0..u32::try_from(file.rows).unwrap_or(u32::MAX);
+            let others: Vec<u32> = all.filter(|row| lost.binary_search(row).is_err()).collect();
+            let (base, source) = (Arc::clone(&table), file.clone());
+            let save = move || {
+                let mut rewriter = FileRewriter::new(base.schema(), base.schema())?;
+                rewriter.add(&source, &parts, &others)?;
                 // A repeated attempt replaces this file.
                 let name = source.path.trim_end_matches(".parquet").rsplit('/').next();
                 let name = format!("{index}-{}", name.unwrap_or_default());
-                let saved =
-                    without(others, &format!("{}/{LOST_DIRECTORY}", base.location()), &name)?;
-                let mut skipped = [lost, deleted].concat();
-                skipped.sort_unstable();
-                Ok::<_, PipeError>((saved, without(skipped, base.location(), &token)?))
+                rewriter.finish(&format!("{}/{LOST_DIRECTORY}", base.location()), &name)
             };
-            let (saved, kept) = settings.compute(split).await??;
-            store.put_all(saved, &mut Vec::new()).await?;
-            store.put_all(kept, &mut change.added).await?;
-            change.removed.insert(file.path.clone());
+            store.put_all(settings.compute(save).await??, &mut Vec::new()).await?;
+            self.rewrite_without(std::slice::from_ref(file), &lost, change).await??;
         }
 
         if !seen.is_empty() {
