@@ -148,7 +148,7 @@ admin topic delete copy
 eventually admin topic undelete copy
 admin config set brokers keld.remote.delete.delay.ms=86400000
 admin config set topic:orders remote.storage.enable=true
-eventually admin restore --flush
+eventually admin restore --flush --allow-data-loss
 admin restore --check
 admin restore orders --as restored
 prints 'first order' admin consume restored -o beginning -e
@@ -173,10 +173,10 @@ admin group skip billing --topic=invoices --partition 0 --offset 0 --execute
 eventually prints 'invoices-0 at offset 1.*value: valid' admin group skip billing invoices -p 0
 
 : A restore to a point in time
-eventually admin restore --flush
+eventually admin restore --flush --allow-data-loss
 before_ms=$(admin restore --list --json | sed -nE 's/.*"newest_ms": *([0-9]+).*/\1/p')
 echo mistake | admin produce invoices -p 0
-eventually admin restore --flush
+eventually admin restore --flush --allow-data-loss
 admin restore invoices --at "${before_ms:?}" --as invoices-before
 has invoices-before '^poison.valid$'
 has invoices '^poison.valid.mistake$'
@@ -216,7 +216,7 @@ admin link failover west
 echo written | admin produce west.copy
 
 : The restore of the whole cluster
-eventually admin restore --flush
+eventually admin restore --flush --allow-data-loss
 for n in 1 2 3; do
     stop $n
     rm -r "data-$n" "more-$n"
@@ -230,7 +230,7 @@ for n in 1 2 3; do in_sync $n; done
 admin restore --dry-run
 admin restore --take-over
 echo "$ANNA_PASSWORD" | admin user create anna
-eventually admin restore --flush
+eventually admin restore --flush --allow-data-loss
 admin restore --check
 eventually prints 'first order.second order.third order' keld consume orders -o beginning -e --command-config anna.properties
 

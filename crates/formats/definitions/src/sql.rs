@@ -10,6 +10,9 @@ pub const TOPIC: &str = "_keld_sql";
 /// The compacted topic with each server's status of each view.
 pub const STATUS_TOPIC: &str = "_keld_sql_status";
 
+/// The same for the servers of a standby cluster, where [`STATUS_TOPIC`] is a mirror.
+pub const STANDBY_TOPIC: &str = "_keld_sql_standby";
+
 /// The start of every view's application ID, and so of its internal topics and its group.
 pub const APPLICATION_PREFIX: &str = "_keld-sql-";
 
@@ -35,6 +38,8 @@ pub struct ViewResources {
     /// Whether this is a materialized view, and not a stream.
     #[serde(default)]
     pub is_materialized: bool,
+    /// The command that has paused the view.
+    pub paused_by: Option<String>,
     /// The reason for which a server must rebuild the view.
     pub rebuild: Option<String>,
     /// The next query, which servers run too while `CREATE OR REPLACE` prepares it.

@@ -31,8 +31,7 @@ pub use leader_confirmation::{
 pub use log_checksums::{Digest, DigestedBatch, RangeChecksum};
 pub use mirror_lag::{Confirmation, Progress};
 pub use mirror_leader_epochs::{
-    EPOCHS_PER_CLUSTER, RENAME_EPOCH_STEP, epoch_above, has_epochs_of_mirrors, is_own_epoch,
-    own_epochs,
+    RENAME_EPOCH_STEP, epoch_above, has_epochs_of_mirrors, is_own_epoch, own_epochs,
 };
 pub use mirror_losses::{MIRROR_LOSSES, MirrorLoss};
 pub use mirror_names::{

@@ -8,11 +8,8 @@
 
 use keld_types::LeaderEpoch;
 
-const MILLION: i32 = 1_000_000;
+const MILLION: i32 = LeaderEpoch::PER_CLUSTER;
 const THOUSAND: i32 = 1_000;
-
-/// Two leader epochs of a log with different quotients by this number are of different clusters.
-pub const EPOCHS_PER_CLUSTER: i32 = MILLION;
 
 /// The amount by which a topic's leader epochs rise when it gets another name. Leaders recognize
 /// the producer state of the earlier name by it (`docs/design/rename.md`).

@@ -112,9 +112,9 @@ pub fn is_link_option(option: &str) -> bool {
 }
 
 /// Whether a topic is internal to its cluster, so that cluster links never mirror it. This covers
-/// Kafka's internal topics and all others that start with `__`.
+/// Kafka's internal topics, all others that start with `__`, and the reports of a standby's SQL servers.
 pub fn is_cluster_internal(topic: &TopicName) -> bool {
-    topic.as_str().starts_with("__")
+    topic.as_str().starts_with("__") || topic.as_str() == keld_definitions::sql::STANDBY_TOPIC
 }
 
 #[cfg(test)]

@@ -30,6 +30,15 @@ integer_newtype! {
 impl LeaderEpoch {
     /// The value for an unknown epoch, which is −1 in every Kafka format.
     pub const NONE: Self = Self::new(-1);
+
+    /// A cluster link raises a mirror's leader epochs above the next multiple of this.
+    pub const PER_CLUSTER: i32 = 1_000_000;
+
+    /// How often a log with this epoch has become a mirror. Two epochs of one log that differ in
+    /// this are of different clusters.
+    pub const fn times_mirrored(self) -> i32 {
+        self.get() / Self::PER_CLUSTER
+    }
 }
 
 impl ProducerEpoch {

@@ -154,6 +154,11 @@ fn schema_registry_output_matches_the_docs() {
 }
 
 #[test]
+fn replay_output_matches_the_docs() {
+    run_first_examples(Dev::start, &[("pipes/replay.md", "## What is replaced")]);
+}
+
+#[test]
 fn object_topics_output_matches_the_docs() {
     let start = |data: &Path| {
         let mut dev = std::process::Command::new(crate::KELD);

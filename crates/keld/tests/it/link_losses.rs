@@ -93,6 +93,48 @@ fn a_failback_to_the_same_source_lowers_every_local_group_to_the_divergence() {
 }
 
 #[test]
+fn a_failback_reports_keys_that_were_compacted_for_truncated_records() {
+    let dir = tempfile::tempdir().expect("temporary directory");
+    let (source, mirror) = mirrored(dir.path(), &[]);
+    run(&source, "topic create owners -p 1 -c cleanup.policy=compact");
+    ok(&source, "produce owners -K :", "anna:1\n");
+    wait_for(&vec![1], || values(&mirror, "owners"));
+    run(&mirror, "link failover west");
+    ok(&mirror, "produce owners -K :", "anna:2\n");
+    run(&mirror, "topic compact owners");
+    ok(&source, "produce owners -K :", "bob:3\n");
+
+    run(&mirror, "link failback west owners");
+    wait_for_loss(&mirror, "owners-0 may lack keys");
+    run(&mirror, "topic delete owners");
+    wait_for(&vec![1, 3], || values(&mirror, "owners"));
+}
+
+#[test]
+fn a_failover_after_an_abandoned_one_reuses_no_schema_id() {
+    let dir = tempfile::tempdir().expect("temporary directory");
+    let [source, mirror] = ["source", "mirror"].map(|name| Dev::start(&dir.path().join(name)));
+    let register = |dev: &Dev, name: &str| {
+        let schema = format!(r#"{{"type":"record","name":"{name}","fields":[]}}"#);
+        ok(dev, &format!("schema register {name} - --format avro"), &schema);
+        let stored = run(dev, &format!("schema get {name} -o json"));
+        serde_json::from_str::<Value>(&stored).expect("JSON")["id"].as_i64().expect("an ID")
+    };
+    let subjects = || text(&keld(&["schema", "list", "-b", &mirror.address]).stdout);
+    register(&source, "first");
+    run(&mirror, &format!("link create west --from {}", source.address));
+    wait_for(&true, || subjects().contains("first"));
+    run(&mirror, "link failover west");
+    let abandoned = ["second", "third"].map(|name| register(&mirror, name));
+
+    register(&source, "fourth");
+    run(&mirror, "link failback west _schemas");
+    wait_for(&true, || subjects().contains("fourth"));
+    run(&mirror, "link failover west");
+    assert!(register(&mirror, "fifth") > abandoned[1], "{abandoned:?}");
+}
+
+#[test]
 fn records_that_expired_unread_block_promote_until_the_loss_is_accepted() {
     let dir = tempfile::tempdir().expect("temporary directory");
     let (source, mirror) = mirrored(dir.path(), &[]);

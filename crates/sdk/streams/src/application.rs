@@ -17,6 +17,7 @@ mod input_ids;
 mod input_outages;
 mod instance_state;
 mod manifest;
+mod mirrored_state;
 mod offset_metadata;
 pub(crate) mod partition_counts;
 mod pattern_inputs;
@@ -51,6 +52,7 @@ use parking_lot::Mutex;
 use queries::QueryRouter;
 use std::future::Future;
 use std::panic::AssertUnwindSafe;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 use tokio::sync::{oneshot, watch};
@@ -220,7 +222,7 @@ impl Application {
         settings: Settings,
         cancelled: impl Future<Output = ()> + Send + 'static,
     ) -> Result<Self, ApplicationError> {
-        let threads = settings.threads.max(1);
+        let threads = if settings.is_standby_cluster { 1 } else { settings.threads.max(1) };
         let runtime = match &settings.host {
             Some(host) => Runtime::Hosted(host.start_threads(threads)?),
             // Extra blocking threads, because state writers spend half their time waiting for the disk.
@@ -233,7 +235,9 @@ impl Application {
                 let client = Client::connect(env, settings.client.clone()).await?;
                 pattern_inputs::expand(&client, &mut plan, &settings).await?;
                 let layout = Layout::prepare(client.clone(), plan, &settings).await?;
-                start_position::apply(&client, &layout, &settings).await?;
+                if !settings.is_standby_cluster {
+                    start_position::apply(&client, &layout, &settings).await?;
+                }
                 Ok::<_, ApplicationError>((client, layout))
             }
         };
@@ -268,7 +272,7 @@ impl Application {
             }
         };
         if !process.layout.plan.globals.is_empty() {
-            let (end, process) = (end.clone(), Arc::clone(&process));
+            let (end, process, client) = (end.clone(), Arc::clone(&process), client.clone());
             let task = async move {
                 if let Err(error) = global_tables::follow(process, client).await {
                     end(Err(error));
@@ -277,7 +281,11 @@ impl Application {
             env.spawn.spawn_on(0, "streams globals", Box::pin(task));
         }
         for thread in 0..threads {
-            let (end, work) = (end.clone(), Worker::run(Arc::clone(&process), thread));
+            let (end, process) = (end.clone(), Arc::clone(&process));
+            let work = match process.settings.is_standby_cluster {
+                true => mirrored_state::follow(process, client.clone()).left_future(),
+                false => Worker::run(process, thread).right_future(),
+            };
             let task = async move {
                 // Report immediately, because the other threads may run forever.
                 let ended = AssertUnwindSafe(work).catch_unwind().await;
@@ -368,6 +376,11 @@ impl Application {
     /// [idle](Self::is_idle). It is −1 while unknown, and `None` if this process has no task.
     pub fn event_time_progress(&self) -> Option<i64> {
         self.router.process.event_time_progress()
+    }
+
+    /// With [`Settings::is_standby_cluster`], whether the state directory has caught up once.
+    pub fn has_copied_state(&self) -> bool {
+        self.router.process.has_copied_state.load(Ordering::Relaxed)
     }
 
     /// Whether all threads are asleep until they have work. That needs a [`Host`].

@@ -11,6 +11,7 @@ use crate::record::{Key, Record};
 use crate::service::TOPIC;
 use crate::state::State;
 
+/// The IDs to skip for each time that the topic has become a mirror.
 const SKIPPED_IDS: i32 = 10_000;
 
 /// The leader may learn a moment later that the topic is no mirror.
@@ -20,6 +21,11 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 /// Raises the last ID of each context in `_schemas`. Returns whether that was stored.
 pub async fn skip_schema_ids(client: &Client) -> Result<bool, ClientError> {
     let partition = TopicPartition::new(TopicName::new(TOPIC), PartitionIndex::new(0));
+    // A failback drops the IDs that this cluster gave out after an earlier failover.
+    let metadata = client.refresh_topics([partition.topic.clone()], false).await?;
+    let leader = metadata.partition(&partition.topic, partition.partition);
+    let skipped = SKIPPED_IDS * leader.map_or(1, |it| it.leader_epoch.times_mirrored().max(1));
+
     let log = SharedLog::new(client, partition);
     let mut state = State::default();
     let mut next = log.start().await?;
@@ -39,7 +45,7 @@ pub async fn skip_schema_ids(client: &Client) -> Result<bool, ClientError> {
         }
 
         let raise = |context: &str| {
-            let last_id = state.last_id(context).saturating_add(SKIPPED_IDS);
+            let last_id = state.last_id(context).saturating_add(skipped);
             Key::LastId(context.to_owned()).with(&json!({ "maxId": last_id }))
         };
         let records: Vec<Record> = state.contexts().map(raise).collect();

@@ -36,6 +36,9 @@ mod view_task;
 /// How long one Fetch request waits for a new definition.
 const LONG_POLL: Duration = Duration::from_secs(5);
 
+/// How often the server of a standby cluster asks whether that has taken over.
+const FAILOVER_POLL: Duration = Duration::from_millis(500);
+
 /// The time between attempts while the definitions topic does not exist or cannot be read.
 const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 
@@ -164,23 +167,33 @@ impl Runner {
             Err(error) if error.kind == ErrorKind::UnknownTable => None,
             snapshot => snapshot?.ranges.pop(),
         };
-        // The topics of a standby accept no writes.
-        let is_standby =
-            range.is_some() && Box::pin(crate::lineage::is_standby(context)).await == Ok(true);
-        let Some(range) = range.filter(|_| !is_standby) else {
+        let Some(range) = range else {
             stop(std::mem::take(running), StopReason::Dropped).await;
             timer::sleep(&*self.client.env().clock, RETRY_BACKOFF).await;
             return Ok(());
         };
-        self.apply(definitions::read(context).await?, running).await;
+        let is_standby = async || match Box::pin(crate::lineage::is_standby(context)).await {
+            // A server that may not ask cannot continue a view after a failover either.
+            Err(error) if error.kind == ErrorKind::Denied => Ok(false),
+            known => known,
+        };
+        let was_standby = is_standby().await?;
+        self.apply(definitions::read(context).await?, was_standby, running).await;
+
         // Nothing else uses these connections, so a waiting Fetch request blocks nothing.
         let (log, end) =
             (SharedLog::sharing(context.client(), range.partition, 1), Offset::new(range.end));
-        while log.read(end, LONG_POLL).await?.next == end {}
+        let wait = if was_standby { FAILOVER_POLL } else { LONG_POLL };
+        while log.read(end, wait).await?.next == end && is_standby().await? == was_standby {}
         Ok(())
     }
 
-    async fn apply(self: &Arc<Self>, definitions: Entries<Definition>, running: &mut Running) {
+    async fn apply(
+        self: &Arc<Self>,
+        definitions: Entries<Definition>,
+        is_standby: bool,
+        running: &mut Running,
+    ) {
         let Entries { valid, invalid, owners } = definitions;
         self.definitions.send_replace(Arc::new(valid.clone()));
         // By application ID. A paused one has no job, but keeps its state.
@@ -210,6 +223,7 @@ impl Runner {
                     view,
                     owners: owners.clone(),
                     lacks_input_zones,
+                    is_standby,
                 };
                 wanted.insert(application, has_task.then_some(job));
             }

@@ -1,5 +1,5 @@
-//! Reads the states that source pipes report for their tables. A server follows them once for all
-//! its views.
+//! Reads the states that source pipes report for their tables, and whether the cluster has been
+//! deposed. A server follows them once for all its views.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -8,7 +8,7 @@ use std::time::Duration;
 use keld_client::{Client, Offset, SharedLog};
 use keld_definitions::{PIPE_POSITIONS_TOPIC, PIPES_TOPIC};
 use keld_sql_engine::definitions::{View, read_keys};
-use keld_sql_engine::table::{RowSource, TableSpec};
+use keld_sql_engine::table::TableSpec;
 use keld_sql_engine::{ErrorKind, Result, Settings, StatementContext};
 use keld_transport::timer;
 use serde::Deserialize;
@@ -39,6 +39,8 @@ pub(crate) struct SourceTables {
     /// The topic of each captured table, with its caveat unless it is current.
     topics: BTreeMap<String, Option<Caveat>>,
     is_denied: bool,
+    /// Whether all pipes are still paused, because another cluster has taken over.
+    is_deposed: bool,
 }
 
 /// Reads [`PIPES_TOPIC`] from its start.
@@ -57,6 +59,7 @@ struct StoredPipes {
     statuses: BTreeMap<String, BTreeMap<String, PipeStatus>>,
     /// The pipes that have captured a table into each topic. A paused pipe has no status.
     writers: BTreeMap<String, BTreeSet<String>>,
+    has_successor: bool,
 }
 
 #[derive(Default, Deserialize)]
@@ -82,11 +85,13 @@ struct TableStatus {
 }
 
 impl SourceWatcher {
-    pub(crate) fn subscribe(&self, view: &View) -> watch::Receiver<SourceTables> {
-        if view.tables.values().any(|table| may_be_captured(table)) {
-            self.is_needed.notify_one();
-        }
+    pub(crate) fn subscribe(&self) -> watch::Receiver<SourceTables> {
+        self.is_needed.notify_one();
         self.tables.subscribe()
+    }
+
+    pub(crate) fn is_deposed(&self) -> bool {
+        self.tables.borrow().is_deposed
     }
 
     pub(crate) fn caveats(&self, view: &View) -> Vec<Caveat> {
@@ -103,7 +108,7 @@ impl SourceWatcher {
             let Err(error) = Box::pin(self.follow(&context)).await;
             let is_denied = error.kind == ErrorKind::Denied;
             if is_denied {
-                self.publish(SourceTables { topics: BTreeMap::new(), is_denied });
+                self.publish(SourceTables { is_denied, ..SourceTables::default() });
             } else if error.kind != ErrorKind::UnknownTable {
                 tracing::warn!(%error, "cannot read the states of source pipes");
             }
@@ -185,10 +190,6 @@ impl PipeReader {
     }
 }
 
-fn may_be_captured(table: &TableSpec) -> bool {
-    table.rows == RowSource::Latest || table.columns.iter().any(|column| column.name == "after")
-}
-
 impl SourceTables {
     fn caveat(&self, table: &TableSpec) -> Option<Caveat> {
         let topic = &table.topic;
@@ -212,6 +213,9 @@ impl SourceTables {
 
 impl StoredPipes {
     fn apply(&mut self, key: &str, value: Option<&[u8]>) {
+        if key == "deposed" {
+            self.has_successor = value.is_some();
+        }
         if let Some(pipe) = key.strip_prefix("pipe/") {
             let definition = value.map(|json| serde_json::from_slice(json).unwrap_or_default());
             self.definitions.insert(pipe.to_owned(), definition);
@@ -246,7 +250,9 @@ impl StoredPipes {
             });
             topics.insert(topic.clone(), ranked.min().and_then(|(_, caveat)| caveat));
         }
-        SourceTables { topics, is_denied: false }
+        let mut pipes = self.definitions.values().flatten().peekable();
+        let is_deposed = self.has_successor && pipes.peek().is_some() && pipes.all(|it| it.paused);
+        SourceTables { topics, is_denied: false, is_deposed }
     }
 
     /// Errors are not quoted, because they can have values that the readers of statuses may not see.

@@ -159,6 +159,7 @@ fn omitted(image: &ClusterImage) -> Vec<String> {
 /// Whether the cluster itself creates `topic`, whose name starts with `__`.
 fn is_built_in(topic: &str) -> bool {
     topic.starts_with("__keld_")
+        || topic == keld_definitions::sql::STANDBY_TOPIC
         || [OFFSETS_TOPIC, TRANSACTIONS_TOPIC, SHARE_STATE_TOPIC, METADATA_TOPIC].contains(&topic)
 }
 

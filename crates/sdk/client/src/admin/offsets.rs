@@ -11,7 +11,10 @@ use keld_types::{
 };
 use keld_wire::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use keld_wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use keld_wire::messages::{DeleteRecordsRequest, ListOffsetsRequest};
+use keld_wire::messages::offset_for_leader_epoch_request::{
+    OffsetForLeaderPartition, OffsetForLeaderTopic,
+};
+use keld_wire::messages::{DeleteRecordsRequest, ListOffsetsRequest, OffsetForLeaderEpochRequest};
 use keld_wire::{Message, Str};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -144,6 +147,59 @@ impl Admin {
                 }
             }
             Ok(listed)
+        })
+    }
+
+    /// Looks up the offset at which the given leader epoch and all earlier ones end in each
+    /// partition. It is −1 if the leader does not know.
+    pub async fn epoch_end_offsets(
+        &self,
+        epochs: &BTreeMap<TopicPartition, LeaderEpoch>,
+    ) -> Result<BTreeMap<TopicPartition, ApiResult<Offset>>, ClientError> {
+        self.at_leaders(epochs, |leader, part| self.epoch_end_offsets_at(leader, part)).await
+    }
+
+    fn epoch_end_offsets_at(
+        &self,
+        leader: BrokerId,
+        epochs: BTreeMap<TopicPartition, LeaderEpoch>,
+    ) -> BoxFuture<'_, Result<BTreeMap<TopicPartition, ApiResult<Offset>>, ClientError>> {
+        Box::pin(async move {
+            let mut topics: BTreeMap<&str, Vec<OffsetForLeaderPartition>> = BTreeMap::new();
+            for (partition, epoch) in &epochs {
+                topics.entry(partition.topic.as_str()).or_default().push(
+                    OffsetForLeaderPartition {
+                        partition: partition.partition.get(),
+                        leader_epoch: epoch.get(),
+                        ..OffsetForLeaderPartition::default()
+                    },
+                );
+            }
+            let topics = topics.into_iter().map(|(name, partitions)| OffsetForLeaderTopic {
+                topic: Str::from(name),
+                partitions,
+                ..OffsetForLeaderTopic::default()
+            });
+            let request = OffsetForLeaderEpochRequest {
+                replica_id: CONSUMER,
+                topics: topics.collect(),
+                ..OffsetForLeaderEpochRequest::default()
+            };
+            let timeout = self.client.config().request_timeout;
+            let response = self.client.call_broker(leader, request, i16::MAX, timeout).await?;
+            let mut ends = BTreeMap::new();
+            for topic in &response.topics {
+                for partition in &topic.partitions {
+                    let name = TopicName::new(topic.topic.as_str());
+                    let end = ApiError::check(partition.error_code, None)
+                        .map(|()| Offset::new(partition.end_offset));
+                    ends.insert(
+                        TopicPartition::new(name, PartitionIndex::new(partition.partition)),
+                        end,
+                    );
+                }
+            }
+            Ok(ends)
         })
     }
 

@@ -116,6 +116,8 @@ pub(super) struct Process {
     pub(super) description: String,
     pub(super) idleness: Idleness,
     pub(super) outages: InputOutages,
+    /// Whether the state directory of a standby cluster's process has caught up once.
+    pub(super) has_copied_state: AtomicBool,
     is_stopping: AtomicBool,
     counts: Mutex<Counts>,
     /// The committed counts of each task that has run here, since the group's first commit.
@@ -164,6 +166,7 @@ impl Process {
             reports: Mutex::default(),
             idleness: Idleness::new(settings.threads.max(1), env.clock.monotonic()),
             outages: InputOutages::new(&layout),
+            has_copied_state: AtomicBool::new(false),
             is_stopping: AtomicBool::new(false),
             counts: Mutex::default(),
             total_counts: Mutex::default(),
@@ -343,13 +346,14 @@ impl Process {
     pub(super) fn save(
         &self,
         store: &mut Store,
-        (topic, offset): ([u8; 16], Offset),
+        (topic, offset, mirrored_end): ([u8; 16], Offset, Option<Offset>),
         afterwards: AfterSave,
         claim: Option<RestorePermit>,
     ) -> Option<PendingSave> {
         let (keyspace, changes, counters) = store.unsaved(afterwards)?;
         let (offset, wall_ms) = (offset.get(), self.env.clock.wall_ms());
-        let snapshot = Snapshot { topic, offset, wall_ms, counters };
+        let mirrored_end = mirrored_end.map(Offset::get);
+        let snapshot = Snapshot { topic, offset, wall_ms, counters, mirrored_end };
         let ((free, freed), (end, done)) = (oneshot::channel(), oneshot::channel());
         let write = move || {
             // The receivers may have been dropped.

@@ -12,10 +12,10 @@ use crate::store::{AfterSave, Snapshot, StateDb, Store};
 use crate::task::Task;
 use crate::task_state::{Failure, StoreId};
 use crate::topology_graph::Topic;
-use keld_client::{Client, Consumer, ConsumerRecord, TopicMetadata};
+use keld_client::{Admin, Client, ClientError, Consumer, ConsumerRecord, TopicMetadata};
 use keld_env::Monotonic;
 use keld_transport::timer;
-use keld_types::{ErrorCode, IsolationLevel, Offset, PartitionIndex, TopicPartition};
+use keld_types::{ErrorCode, IsolationLevel, LeaderEpoch, Offset, PartitionIndex, TopicPartition};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,13 +36,16 @@ const NO_TOPIC_ID: [u8; 16] = [0; 16];
 /// day.
 const SNAPSHOT_AGE_MAX_MS: i64 = 12 * 60 * 60 * 1000;
 
-/// A link raises a topic's leader epochs above the next multiple of this when it makes it a mirror.
-const EPOCHS_PER_CLUSTER: i32 = 1_000_000;
+/// The lowest leader epoch of the batches that this cluster has written to `topic`, since a link
+/// last made it a mirror.
+fn first_own_epoch(topic: &TopicMetadata) -> LeaderEpoch {
+    let epochs = topic.partitions.iter().map(|it| it.leader_epoch);
+    LeaderEpoch::new(epochs.max().map_or(0, |it| it.times_mirrored() * LeaderEpoch::PER_CLUSTER))
+}
 
 /// The ID of `topic`, changed by each failback. That gives its later offsets to other records.
 fn log_id(topic: &TopicMetadata) -> [u8; 16] {
-    let epoch = topic.partitions.iter().map(|it| it.leader_epoch.get()).max().unwrap_or(0);
-    let failbacks = u128::try_from(epoch / EPOCHS_PER_CLUSTER).unwrap_or(0);
+    let failbacks = u128::from(first_own_epoch(topic).times_mirrored().unsigned_abs());
     (u128::from_be_bytes(*topic.id.uuid().as_bytes()) ^ failbacks).to_be_bytes()
 }
 
@@ -54,6 +57,8 @@ struct ChangelogProgress {
     /// The changelog offset up to which the state store must be restored, or `None` until it is
     /// known. The consumer may read past it.
     end: Option<Offset>,
+    /// Where the mirrored records of the changelog ended when the restore began.
+    mirrored_end: Option<Offset>,
     saving: Option<PendingSave>,
     /// Whether the last check did not find the topic.
     is_missing: bool,
@@ -212,10 +217,18 @@ impl Restorer {
         let mut begun = Vec::new();
         for (store, end) in stores {
             let partition = self.log(store);
-            let topic = known.topics.get(&partition.topic).map_or(NO_TOPIC_ID, log_id);
-            let snapshot = self.open(store, topic, end).await?;
-            let followed =
-                ChangelogProgress { store, topic, end: None, saving: None, is_missing: false };
+            let metadata = known.topics.get(&partition.topic);
+            let topic = metadata.map_or(NO_TOPIC_ID, log_id);
+            let mirrored_end = self.mirrored_end(&partition, metadata).await?;
+            let snapshot = self.open(store, topic, (end, mirrored_end))?;
+            let followed = ChangelogProgress {
+                store,
+                topic,
+                end: None,
+                mirrored_end,
+                saving: None,
+                is_missing: false,
+            };
             self.followed.insert(partition.clone(), followed);
             begun.push((partition, snapshot));
         }
@@ -228,17 +241,33 @@ impl Restorer {
         Ok(())
     }
 
+    /// The offset at which the records end that a link has mirrored into `partition`, if any.
+    async fn mirrored_end(
+        &self,
+        partition: &TopicPartition,
+        topic: Option<&TopicMetadata>,
+    ) -> Result<Option<Offset>, ClientError> {
+        let Some(own) = topic.map(first_own_epoch).filter(|it| it.get() > 0) else {
+            return Ok(None);
+        };
+        let epochs = [(partition.clone(), LeaderEpoch::new(own.get() - 1))].into();
+        let mut ends = Admin::new(self.client.clone()).epoch_end_offsets(&epochs).await?;
+        let what = format!("looking up the mirrored offsets of {partition}");
+        let end = ends.remove(partition).transpose();
+        end.map_err(|error| ClientError::Api { what, error })
+    }
+
     /// Opens the on-disk storage of the state store `id`, and returns the snapshot from which its
     /// restore can continue.
     ///
     /// `topic` and `end` are the topic ID and the end offset of the store's changelog. If the
     /// stored snapshot is not usable with that changelog, the storage is cleared and the result is
     /// `None`.
-    async fn open(
+    fn open(
         &mut self,
         id: StoreId,
         topic: [u8; 16],
-        end: Offset,
+        (end, mirrored_end): (Offset, Option<Offset>),
     ) -> Result<Option<Snapshot>, ApplicationError> {
         let Some(state_db) = &self.process.state_db else { return Ok(None) };
         let plan = &self.process.layout.plan.stores[id.0];
@@ -248,9 +277,12 @@ impl Restorer {
             let age = now.saturating_sub(snapshot.wall_ms);
             snapshot.topic == topic
                 && snapshot.offset <= end.get()
+                && snapshot.mirrored_end <= mirrored_end.map(Offset::get)
                 && (0..SNAPSHOT_AGE_MAX_MS).contains(&age)
         };
-        let bytes_max = self.process.bytes_per_task();
+        // No record of a standby cluster reads the store.
+        let is_read = !self.process.settings.is_standby_cluster;
+        let bytes_max = if is_read { self.process.bytes_per_task() } else { 0 };
         let kind = plan.shape.kind;
         let store = self.task.state_mut().store_mut(id);
         let found = state_db.keyspace(&name, kind).and_then(|keyspace| {
@@ -303,7 +335,10 @@ impl Restorer {
             // Writes must stay in order, because the later file takes precedence.
             followed.saved().await?;
             let store = self.task.state_mut().store_mut(followed.store);
-            let (log, claim) = ((followed.topic, offset), Some(Arc::clone(&self.claim)));
+            // The offset may be within a transaction, whose marker a failover must keep too.
+            let mirrored_end = followed.end.min(followed.mirrored_end);
+            let log = (followed.topic, offset, mirrored_end);
+            let claim = Some(Arc::clone(&self.claim));
             followed.saving = self.process.save(store, log, AfterSave::OnDiskOnly, claim);
             if let Some(saving) = &mut followed.saving {
                 saving.freed().await;
@@ -372,6 +407,29 @@ impl Restorer {
                     self.settle().await?;
                     return Ok(None);
                 }
+            }
+            self.read().await?;
+        }
+    }
+
+    /// Reads the changelogs up to `ends`, or until the process stops, and writes the stores to disk.
+    pub(super) async fn copy_to_disk(
+        mut self,
+        mut ends: BTreeMap<TopicPartition, Offset>,
+    ) -> Result<(), ApplicationError> {
+        for (partition, followed) in &mut self.followed {
+            followed.end = ends.get(partition).copied();
+            // A broker that has just started can report an earlier end than before.
+            let position = self.consumer.next_offsets().get(partition).map(|it| it.offset);
+            if position > followed.end {
+                return Ok(());
+            }
+        }
+        loop {
+            changelog_reader::keep_unread(&mut ends, &self.consumer);
+            if ends.is_empty() || self.process.is_stopping() {
+                self.save().await?;
+                return self.settle().await;
             }
             self.read().await?;
         }

@@ -136,6 +136,10 @@ pub struct Settings {
     /// The host that the application shares with others in this process. It excludes `serve_at`.
     /// Default: none.
     pub host: Option<Host>,
+    /// Whether the cluster is a standby, whose topics a link mirrors. The application then processes
+    /// and writes nothing, and keeps the state of all tasks in `directory`, so that a start after a
+    /// failover has little to restore. Default: `false`.
+    pub is_standby_cluster: bool,
     pub(super) listener: Listener,
 }
 
@@ -176,6 +180,7 @@ impl Settings {
             start_at: StartPosition::default(),
             guarantee: Guarantee::default(),
             host: None,
+            is_standby_cluster: false,
             listener: Listener::default(),
         }
     }

@@ -197,6 +197,10 @@ impl Layout {
             layout.trimmed = layout.wall_clock_retentions().into_keys().collect();
         }
 
+        if settings.is_standby_cluster {
+            return Ok(layout);
+        }
+
         // This comes before any topic is created, so that a refused start changes nothing.
         let stores = layout.store_records(&known);
         layout.manifest =

@@ -75,6 +75,8 @@ pub(crate) struct Snapshot {
     /// When the state store's snapshot was written to disk, in Unix milliseconds.
     pub(crate) wall_ms: i64,
     pub(crate) counters: [i64; 3],
+    /// For the copy of a mirror, the offset below which a failover must not truncate it.
+    pub(crate) mirrored_end: Option<i64>,
 }
 
 impl Snapshot {
@@ -82,7 +84,8 @@ impl Snapshot {
         let mut bytes = vec![FORMAT];
         bytes.extend_from_slice(&self.topic);
         let [latest, seen, number] = self.counters;
-        for value in [self.offset, self.wall_ms, latest, seen, number] {
+        let values = [self.offset, self.wall_ms, latest, seen, number];
+        for value in values.into_iter().chain(self.mirrored_end) {
             bytes.extend_from_slice(&value.to_be_bytes());
         }
         bytes
@@ -93,9 +96,9 @@ impl Snapshot {
         let (topic, rest) = rest.split_first_chunk::<16>()?;
         let (values, rest) = rest.as_chunks::<8>();
         let values: Vec<i64> = values.iter().map(|value| i64::from_be_bytes(*value)).collect();
-        let [offset, wall_ms, latest, seen, number] = values[..] else { return None };
-        let counters = [latest, seen, number];
-        rest.is_empty().then_some(Self { topic: *topic, offset, wall_ms, counters })
+        let [offset, wall_ms, latest, seen, number, ..] = values[..] else { return None };
+        let (counters, mirrored_end) = ([latest, seen, number], values.get(5).copied());
+        rest.is_empty().then_some(Self { topic: *topic, offset, wall_ms, counters, mirrored_end })
     }
 }
 

@@ -15,6 +15,7 @@ mod generated_topologies;
 mod joins;
 mod kafka_streams_parity;
 mod listeners;
+mod mirrored_state;
 mod output_routing;
 mod prefix_scans;
 mod processors;

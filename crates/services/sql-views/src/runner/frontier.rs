@@ -73,7 +73,7 @@ pub(super) async fn await_boundaries(runner: &Runner, view: &View) {
     }
 
     let mut definitions = runner.definitions.subscribe();
-    let mut sources = runner.sources.subscribe(view);
+    let mut sources = runner.sources.subscribe();
     loop {
         for delay in [Duration::ZERO, RECHECK_DELAY] {
             timer::sleep(&*runner.client.env().clock, delay).await;

@@ -30,6 +30,7 @@ mod failures;
 mod monitoring;
 mod owners;
 mod schedule;
+mod standby;
 
 const RESTART_BACKOFF: Duration = Duration::from_secs(5);
 
@@ -95,6 +96,8 @@ pub(super) struct Job {
     pub(super) owners: Vec<Owner>,
     /// Whether a view that it reads has since got a time zone for a column.
     pub(super) lacks_input_zones: bool,
+    /// Whether the view belongs to another cluster, which this one mirrors.
+    pub(super) is_standby: bool,
 }
 
 pub(super) struct ViewTask {
@@ -103,6 +106,7 @@ pub(super) struct ViewTask {
     topic: String,
     view: View,
     owners: Vec<Owner>,
+    is_standby: bool,
     /// The monotonic time until which the last check of the owners is valid.
     permitted_until: parking_lot::Mutex<Duration>,
     /// Unique to the task, so that it does not overwrite the counts of an earlier one.
@@ -125,7 +129,7 @@ fn state_bytes(application: &Application, lookups: &Lookups) -> u64 {
 
 impl ViewTask {
     pub(super) fn new(runner: Arc<Runner>, job: Job, stop: watch::Receiver<StopReason>) -> Self {
-        let Job { name, topic, view, owners, .. } = job;
+        let Job { name, topic, view, owners, is_standby, .. } = job;
         let id = format!("{:016x}", runner.client.env().random.next_u64());
         let status_key = status::key(&view.application, &id);
         Self {
@@ -134,6 +138,7 @@ impl ViewTask {
             topic,
             view,
             owners,
+            is_standby,
             permitted_until: parking_lot::Mutex::default(),
             status_key,
             reported: Mutex::default(),
@@ -178,6 +183,7 @@ impl ViewTask {
                         _ = stop.changed() => break,
                         () = self.suspend(ends, &status) => continue,
                         _ = integer_widths::await_change(&self.runner, &self.view) => continue,
+                        _ = self.await_deposed() => continue,
                     }
                 }
                 Err(error) => error,
@@ -212,6 +218,10 @@ impl ViewTask {
         let context = &StatementContext::new(&self.runner.client, SessionSettings::default());
         let mut stop = self.stop.clone();
         self.check_owner().await?;
+        if self.is_standby {
+            return Box::pin(self.stand_by(context)).await;
+        }
+        self.check_deposed()?;
         if let Some(needed) = self.needed_repair(context).await? {
             return Ok(RunEnd::NeedsRepair(needed));
         }
@@ -219,7 +229,10 @@ impl ViewTask {
         if let Some(period_ms) = self.view.refresh_ms {
             self.claim_topic(context).await;
             context.client().close_connections();
-            return self.follow_schedule(period_ms).await;
+            return tokio::select! {
+                ended = self.follow_schedule(period_ms) => ended,
+                error = self.await_deposed() => Err(error),
+            };
         }
 
         // `DROP` deletes the topics that a starting view reads, and the runner waits for this task.
@@ -242,6 +255,7 @@ impl ViewTask {
             () = Box::pin(frontier::await_boundaries(&self.runner, &self.view)),
                 if !started.has_boundaries => Ok(RunEnd::Restart),
             error = self.monitor(context, &started, counted) => Err(error),
+            error = self.await_deposed() => Err(error),
             ends = self.await_idle(application, lookups, *hold_ms, activity) => {
                 let status = self.status(&started, counted);
                 Ok(RunEnd::Idle(ends, Status { watermark_ms: None, state_bytes: 0, ..status }))
@@ -315,7 +329,7 @@ impl ViewTask {
 
     async fn start(&self, context: &Arc<StatementContext>, counted: &Status) -> Result<Started> {
         let mut upstream = None;
-        if !self.view.is_materialized {
+        if !self.view.is_materialized && !self.is_standby {
             let status = Status { is_waiting: true, ..counted.clone() };
             let wait = Box::pin(Upstream::caught_up(context, &self.name, &self.view));
             upstream = Some(self.reporting(&status, wait).await?);
@@ -345,7 +359,9 @@ impl ViewTask {
             ));
         }
 
+        // The group's offsets in a standby cluster are older than its mirrors.
         if !self.view.accepts_lost_records()
+            && !self.is_standby
             && let Some(cause) = start_checks::lost_input(context, &self.view, &planned).await?
         {
             return Err(self.lost_records(&cause));
@@ -380,7 +396,7 @@ impl ViewTask {
                 upstream.hold_lookups(&guard, own.failover_timeout / 2);
             }
             let mut settings = self.settings(has_windows, client_id)?;
-            if has_boundaries {
+            if has_boundaries && !self.is_standby {
                 frontier::install(&self.runner, &self.view, &topology);
                 settings.threads = 1;
             }
@@ -388,7 +404,8 @@ impl ViewTask {
             (starting, lookups, guard, has_windows.then_some(hold_ms))
         };
         let application = starting.await.map_err(application_error)?;
-        if has_old_rules && self.view.is_materialized && self.topic == self.name {
+        let is_own = self.topic == self.name && !self.is_standby;
+        if has_old_rules && self.view.is_materialized && is_own {
             corrections::start(&self.runner, &self.name, &self.view.application);
         }
         Ok(Started { application, lookups, guard, hold_ms, has_boundaries, caveats })
@@ -477,6 +494,7 @@ impl ViewTask {
         let mut settings =
             builder.build().map_err(|error| ErrorKind::Invalid.error(error.to_string()))?;
         settings.client = self.runner.client.config().clone();
+        settings.is_standby_cluster = self.is_standby;
         if let Some(client_id) = client_id {
             settings.client.client_id = client_id;
         }

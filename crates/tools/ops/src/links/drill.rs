@@ -5,19 +5,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use keld_client::Admin;
+use keld_client::{Admin, ClientError};
 use keld_connect::link_takeover::MirroredPipes;
 use keld_connect::{KINDS, PipeAuthorizer, WorkerContext, drill_pipes};
-use keld_definitions::sql::{Resources, TOPIC as SQL_TOPIC};
+use keld_definitions::sql::{Resources, STANDBY_TOPIC, TOPIC as SQL_TOPIC};
 use keld_links::{LinkStatus, MIRRORED_PIPES, NameFilter, seconds};
 use keld_node_requests::{DrillPipes, DrilledPipes};
 use keld_pipes::PIPE_ID_PREFIX;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::promote::fresh_status;
 use super::{cut, read_link_state};
 use crate::command_error::{Failure, Outcome};
-use crate::sql_definitions;
+use crate::sql_definitions::{self, STATUS_EXPIRY_MS};
 
 /// Longer than a broker needs for a hundred pipes whose other systems do not respond.
 const BROKER_TIMEOUT: Duration = Duration::from_secs(60);
@@ -55,6 +55,14 @@ enum Readiness {
     Warning,
     /// It would not start, or that is unknown.
     Failed,
+}
+
+/// A SQL server's attempt to prepare a view, under the key `<application>/<server>`.
+#[derive(Deserialize)]
+struct StandbyReport {
+    written_ms: i64,
+    error: Option<String>,
+    is_waiting: bool,
 }
 
 /// The topics and groups that a link carries under their own names.
@@ -225,13 +233,30 @@ async fn check_pipes(admin: &Admin, coverage: &Coverage<'_>) -> Result<Vec<Drill
     Ok(checks)
 }
 
+/// The reports of the SQL servers that run in this cluster.
+async fn standby_reports(admin: &Admin) -> Result<BTreeMap<String, StandbyReport>, ClientError> {
+    let oldest_ms = admin.client().env().clock.wall_ms() - STATUS_EXPIRY_MS;
+    let stored = sql_definitions::read_topic(admin, STANDBY_TOPIC).await?;
+    let reports = stored.into_iter().filter_map(|(key, json)| {
+        let report: StandbyReport = serde_json::from_slice(&json).ok()?;
+        (report.written_ms > oldest_ms).then_some((key, report))
+    });
+    Ok(reports.collect())
+}
+
 async fn check_views(admin: &Admin, coverage: &Coverage<'_>) -> Vec<DrillCheck> {
     if let Some(problem) = coverage.problem([SQL_TOPIC], None) {
         let check = DrillCheck::new("views", "all", None);
         return vec![check.or_warning(Some(format!("{problem}, so no view would continue")))];
     }
     let definitions = match sql_definitions::read(admin).await {
+        Ok(definitions) if definitions.is_empty() => return Vec::new(),
         Ok(definitions) => definitions,
+        Err(error) => return vec![DrillCheck::new("views", "all", Some(error.to_string()))],
+    };
+
+    let reports = match standby_reports(admin).await {
+        Ok(reports) => reports,
         Err(error) => return vec![DrillCheck::new("views", "all", Some(error.to_string()))],
     };
 
@@ -245,7 +270,20 @@ async fn check_views(admin: &Admin, coverage: &Coverage<'_>) -> Vec<DrillCheck> 
         let inputs = view.tables.values().map(|input| input.topic.as_str());
         let problem =
             coverage.problem(inputs.chain([&*topic, &changelog]), Some(&view.application));
-        checks.extend((!view.is_dropped).then(|| DrillCheck::new("view", &name, problem)));
+
+        let prefix = format!("{}/", view.application);
+        let own = || reports.iter().filter(|it| it.0.starts_with(&prefix)).map(|it| it.1);
+        let is_paused = view.paused_by.is_some();
+        let untried = (own().count() == 0 && !is_paused).then(|| {
+            "no SQL server has tried it yet: run `keld sql --serve` in this cluster".to_owned()
+        });
+        let problem = problem.or(untried).or_else(|| own().find_map(|it| it.error.clone()));
+        let copying = own().any(|it| it.is_waiting).then(|| "its state is being copied".to_owned());
+        let mut check = DrillCheck::new("view", &name, problem).or_warning(copying);
+        if is_paused && check.state == Readiness::Ready {
+            check.state = Readiness::Paused;
+        }
+        checks.extend((!view.is_dropped).then_some(check));
     }
     checks
 }

@@ -27,8 +27,9 @@ fn serve(node: &TestNode) -> Child {
 }
 
 impl Site {
-    fn start(cluster_id: &str) -> Self {
-        let mut node = TestNode::prepared(Broker::Keld, NodeOptions::default()).expect("a node");
+    fn start(cluster_id: &str, shared: &str) -> Self {
+        let options = NodeOptions::default().with("keld.pipes.folders", shared);
+        let mut node = TestNode::prepared(Broker::Keld, options).expect("a node");
         assert!(node.format(&["-t", cluster_id]).expect("formatted").0.success());
         node.start().expect("started");
         Self { server: serve(&node), node }
@@ -58,6 +59,19 @@ impl Site {
         let sales: Vec<_> =
             (0..5).map(|shop| format!(r#"{{"shop":{shop},"cents":{cents}}}"#)).collect();
         self.try_run(&["produce", "sales"], &sales.join("\n")).expect("produced");
+    }
+
+    /// Waits until the drill of the link `west` has a row for the view with `expected`.
+    #[track_caller]
+    fn await_drill(&self, expected: &[&str]) {
+        eventually("the drill's result", || {
+            let output = keld(&self.node, &["link", "drill", "west"]).output().expect("ended");
+            let text = String::from_utf8_lossy(&output.stdout).into_owned();
+            let row = text.lines().find(|it| it.starts_with("view")).unwrap_or_default();
+            let is_expected = expected.iter().all(|it| row.contains(it))
+                && output.status.success() == (expected[0] == "ready");
+            is_expected.then_some(()).ok_or(text)
+        });
     }
 
     /// A rebuild would give the view another group.
@@ -104,14 +118,28 @@ fn the_shop_equals_duckdb_after_each_move_between_two_clusters() {
 
 #[test]
 fn a_view_keeps_its_state_through_a_failover_and_a_failback() {
-    let mut primary = Site::start("c3FsLXByaW1hcnktMDAwMQ");
-    let mut standby = Site::start("c3FsLXN0YW5kYnktMDAwMQ");
+    let folder = tempfile::tempdir().expect("a directory");
+    let shared = folder.path().display().to_string();
+    let mut primary = Site::start("c3FsLXByaW1hcnktMDAwMQ", &shared);
+    let mut standby = Site::start("c3FsLXN0YW5kYnktMDAwMQ", &shared);
+    standby.stop_server();
     primary.run("topic create sales -p 2");
+    primary.run(&format!("pipe create archive from=sales sink=file sink.folder={shared}"));
     primary.sell(100);
     primary.sql(&format!("create materialized view revenue as {QUERY}; wait for revenue"));
     let groups = primary.groups();
 
     standby.run(&format!("link create west --from {} --pipes", primary.node.bootstrap()));
+    standby.await_drill(&["failed", "no SQL server"]);
+    let obstacle = standby.node.directory().join("sql").join("c3FsLXN0YW5kYnktMDAwMQ");
+    std::fs::create_dir_all(&obstacle).expect("created");
+    let obstacle = obstacle.join(&groups[0]);
+    std::fs::write(&obstacle, "").expect("written");
+    standby.server = serve(&standby.node);
+    standby.await_drill(&["failed", "the state directory is unusable"]);
+    std::fs::remove_file(obstacle).expect("removed");
+    standby.await_drill(&["ready"]);
+
     let is_lost = AtomicBool::new(false);
     std::thread::scope(|scope| {
         scope.spawn(|| {
@@ -133,9 +161,13 @@ fn a_view_keeps_its_state_through_a_failover_and_a_failback() {
     assert_eq!(standby.groups(), groups);
 
     primary.node.start().expect("started");
+    primary.server = serve(&primary.node);
+    eventually("the former primary stops its view", || {
+        let text = primary.sql("show views");
+        text.contains("another cluster has taken over").then_some(()).ok_or(text)
+    });
     primary.run(&format!("link create east --from {} --pipes", standby.node.bootstrap()));
     eventually("the topics are failed back", || primary.try_run(&["link", "failback", "east"], ""));
-    primary.server = serve(&primary.node);
     standby.assert_view_equals_query();
     standby.stop_server();
     primary.run("link promote east --timeout 120");

@@ -5,7 +5,7 @@ use keld_config::{
     WRITE_FENCE,
 };
 use keld_controller::is_excluded_from_copies;
-use keld_links::{EPOCHS_PER_CLUSTER, MirrorOptions, Origins, RENAME_EPOCH_STEP};
+use keld_links::{MirrorOptions, Origins, RENAME_EPOCH_STEP};
 use keld_log::{AppendRules, LogConfig, SequenceScope};
 use keld_metadata::{ClusterImage, ConfigMap, ConfigResource};
 use keld_record::{Compression, CompressionTarget, CompressionWithLevel};
@@ -158,7 +158,7 @@ fn from_config(node: &NodeConfig, config: &TopicConfig) -> Settings {
                 is_conditional: config.conditional_append,
                 sequence_scope: SequenceScope {
                     rename_step: RENAME_EPOCH_STEP,
-                    epochs_per_cluster: EPOCHS_PER_CLUSTER,
+                    epochs_per_cluster: keld_types::LeaderEpoch::PER_CLUSTER,
                 },
             },
         },

@@ -7,7 +7,7 @@ use super::Fetcher;
 use crate::links::partition_fetch_state::PartitionFetch;
 use crate::links::{recorded_losses, saved_records};
 use keld_client::OffsetSpec;
-use keld_links::{EPOCHS_PER_CLUSTER, MirrorLoss, has_epochs_of_mirrors, is_own_epoch};
+use keld_links::{MirrorLoss, has_epochs_of_mirrors, is_own_epoch};
 use keld_log::{EpochEndOffset, TruncationCause};
 use keld_types::{IsolationLevel, Offset};
 use std::collections::BTreeMap;
@@ -15,8 +15,8 @@ use std::sync::Arc;
 
 /// Whether another cluster than the source wrote the mirror's last batch, as after a failback.
 fn ends_with_foreign_batch(fetch: &PartitionFetch) -> bool {
-    let source = fetch.leader.epoch.get() / EPOCHS_PER_CLUSTER;
-    fetch.position.last_fetched_epoch.is_some_and(|it| it.get() / EPOCHS_PER_CLUSTER != source)
+    let source = fetch.leader.epoch.times_mirrored();
+    fetch.position.last_fetched_epoch.is_some_and(|it| it.times_mirrored() != source)
 }
 
 impl Fetcher {

@@ -462,7 +462,7 @@ impl Worker {
                 };
                 let store = task.state_mut().store_mut(*id);
                 let saving =
-                    self.process.save(store, (*topic, offset), AfterSave::InMemoryToo, None);
+                    self.process.save(store, (*topic, offset, None), AfterSave::InMemoryToo, None);
                 let Some(saving) = saving else { continue };
                 saving.done().await.map_err(|error| {
                     WorkerError::Fatal(ApplicationError::Directory(error.to_string()))

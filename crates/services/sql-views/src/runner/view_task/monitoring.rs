@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use keld_definitions::sql::STANDBY_TOPIC;
 use keld_sql_engine::definitions::repeat_entry;
 use keld_sql_engine::{ErrorKind, SqlError, StatementContext};
 use keld_transport::timer;
@@ -144,7 +145,7 @@ impl ViewTask {
     /// Writes the last status again whenever the state of one of the view's source tables changes.
     pub(super) async fn follow_sources(&self) -> std::convert::Infallible {
         let sources = &self.runner.sources;
-        let mut changes = sources.subscribe(&self.view);
+        let mut changes = sources.subscribe();
         let mut known = sources.caveats(&self.view);
         loop {
             // The runner holds the sender, so the channel cannot close.
@@ -165,9 +166,8 @@ impl ViewTask {
 
     pub(super) async fn write_status(&self, context: &StatementContext, status: Option<&Status>) {
         let status = status.map(|status| Status { has_totals: true, ..status.clone() });
-        if let Err(error) =
-            repeat_entry(context, status::TOPIC, &self.status_key, status.as_ref()).await
-        {
+        let topic = if self.is_standby { STANDBY_TOPIC } else { status::TOPIC };
+        if let Err(error) = repeat_entry(context, topic, &self.status_key, status.as_ref()).await {
             tracing::warn!(view = self.name, %error, "cannot write the status of the view");
         }
     }

@@ -16,7 +16,7 @@ pub(super) fn check(visitor: &mut Visitor, target: &Target<'_>) {
     // The shared clusters have the same ID, and a link cannot mirror its own cluster.
     let node = alone("d2VzdC13ZXN0LXdlc3QtMQ");
     let (source, here) = (&target.other_bootstrap, node.bootstrap());
-    keld(source, &["topic", "create", "west-orders", "west-payments"], "");
+    keld(source, &["topic", "create", "west-orders", "west-payments", "-p", "1"], "");
     keld(source, &["produce", "west-orders"], "from there");
     visitor.act("open", json!({ "url": format!("{}#/links", console(&node)) }));
     visitor.press("Create link");
@@ -52,12 +52,18 @@ pub(super) fn check(visitor: &mut Visitor, target: &Target<'_>) {
     visitor.fill("Timeout in seconds", "1");
     visitor.answer("Promote");
     visitor.see("timed out waiting for");
+    keld(source, &["produce", "west-orders"], "lost");
+    keld(source, &["produce", "west-orders"], "kept");
+    keld(source, &["topic", "trim", "west-orders", "--to", "2", "--execute"], "");
     link(&node, "resume west");
     visitor.fill("Timeout in seconds", "60");
     visitor.answer("Promote");
+    visitor.see("west-orders-0 never got offset");
+    visitor.act("check", json!({ "label": "Accept the losses that the link reports" }));
+    visitor.answer("Promote");
     visitor.see("1 topic of west now accepts writes");
     keld(&here, &["produce", "west-orders"], "from here");
-    assert_eq!(read(), "from there\nfrom here\n");
+    assert_eq!(read(), "kept\nfrom here\n");
 
     link(&node, "pause west");
     visitor.press("Fail over");

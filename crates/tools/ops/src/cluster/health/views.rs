@@ -14,11 +14,8 @@ use super::lag::printable;
 use crate::cluster::state_snapshot::ClusterSnapshot;
 use crate::group_backlog::{backlog, failed};
 use crate::severity::Severity;
-use crate::sql_definitions::{read_existing, unowned_views};
+use crate::sql_definitions::{STATUS_EXPIRY_MS, read_existing, unowned_views};
 use crate::topic_visibility::may_miss_topics;
-
-/// A status that is older than this is from a server that has stopped. `SHOW VIEWS` has the same limit.
-const EXPIRY_MS: i64 = 30_000;
 
 /// The lag from which `SHOW VIEWS` says `lagging`.
 const LAG_MAX: i64 = 10_000;
@@ -273,9 +270,9 @@ async fn read_views(admin: &Admin, existing: &[TopicName]) -> Result<Views, Clie
         let prefix = format!("{}/", view.application);
         let own = statuses.iter().filter(|(key, _)| key.starts_with(&prefix));
         let own: Vec<&Status> = own.map(|(_, status)| status).collect();
-        view.has_working_server = own
-            .iter()
-            .any(|it| it.error.is_none() && now_ms.saturating_sub(it.written_ms) < EXPIRY_MS);
+        view.has_working_server = own.iter().any(|it| {
+            it.error.is_none() && now_ms.saturating_sub(it.written_ms) < STATUS_EXPIRY_MS
+        });
         let is_publishing = view.replacement.as_ref().is_some_and(|it| it.is_publishing);
         let problem = if let Some(command) = &view.paused_by {
             let paused = format!("is paused by `{command}`");
@@ -298,7 +295,8 @@ async fn read_views(admin: &Admin, existing: &[TopicName]) -> Result<Views, Clie
 
 /// The problem of a view with these statuses, and its remedy.
 fn diagnose(view: &View, statuses: &[&Status], now_ms: i64) -> Option<ViewProblem> {
-    let live = || statuses.iter().filter(|it| now_ms.saturating_sub(it.written_ms) < EXPIRY_MS);
+    let live =
+        || statuses.iter().filter(|it| now_ms.saturating_sub(it.written_ms) < STATUS_EXPIRY_MS);
     let needs_server = view.refresh_ms != Some(0) || view.rebuild.is_some();
     if needs_server && live().next().is_none() {
         return Some(ViewProblem::critical(
@@ -349,7 +347,7 @@ fn caveat(view: &View, statuses: &[&Status], now_ms: i64) -> Option<ViewProblem>
     };
     let valid = statuses
         .iter()
-        .filter(|it| it.written_ms == 0 || now_ms.saturating_sub(it.written_ms) < EXPIRY_MS);
+        .filter(|it| it.written_ms == 0 || now_ms.saturating_sub(it.written_ms) < STATUS_EXPIRY_MS);
     let found = valid
         .flat_map(|it| &it.caveats)
         .find(|it| it.kind != "note" && !it.until_after.as_ref().is_some_and(is_repaired))?;
