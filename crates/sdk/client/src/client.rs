@@ -226,6 +226,8 @@ impl Client {
     }
 
     /// Returns the cached cluster metadata without sending a request.
+    ///
+    /// Drop the snapshot soon: while it exists, a refresh that finds a change copies the cache.
     pub fn metadata(&self) -> Arc<ClusterMetadata> {
         Arc::clone(&self.state().metadata)
     }
@@ -487,7 +489,7 @@ impl Client {
             let now = self.env().clock.monotonic();
             let mut state = self.state();
             state.has_reliable_epochs = version >= RELIABLE_EPOCHS_VERSION;
-            Arc::make_mut(&mut state.metadata).merge(&response, is_all);
+            ClusterMetadata::update(&mut state.metadata, &response, is_all);
             state.freshness.note_refresh(topics, now);
             if is_all {
                 let State { metadata, confirmed_ends, .. } = &mut *state;

@@ -317,6 +317,9 @@ impl Admin {
                 };
                 answers.insert(partition, Err(ApiError { code, message: None }));
             }
+            // A concurrent refresh would have to copy the cache while the snapshot exists.
+            drop(metadata);
+
             let calls = leaders.into_iter().map(|(leader, part)| call(leader, part));
             for answer in join_all(calls).await {
                 match answer {

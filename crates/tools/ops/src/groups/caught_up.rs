@@ -17,10 +17,9 @@ pub(super) async fn caught_up(
     admin: &Admin,
     positions: Vec<(TopicPartition, i64)>,
 ) -> BTreeSet<TopicPartition> {
-    let metadata = admin.client().metadata();
     let mut by_leader: BTreeMap<BrokerId, Vec<UnreadQuery>> = BTreeMap::new();
     for (TopicPartition { topic, partition }, offset) in positions {
-        if let Some(leader) = metadata.partition(&topic, partition).and_then(|it| it.leader) {
+        if let Some(leader) = admin.client().partition(&topic, partition).and_then(|it| it.leader) {
             let (topic, partition) = (topic.to_string(), partition.get());
             let query = UnreadQuery { topic, partition, offsets: vec![offset] };
             by_leader.entry(leader).or_default().push(query);
