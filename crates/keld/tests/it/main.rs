@@ -12,6 +12,7 @@ mod demo;
 mod drop_in_replacement;
 mod exit_behavior;
 mod fixture;
+mod group_lag;
 mod guides;
 mod input_validation;
 mod interrupted_commands;

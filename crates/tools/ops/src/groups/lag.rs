@@ -62,11 +62,9 @@ impl Measurement {
         options: &LagOptions,
     ) -> BTreeMap<GroupId, Result<Self, Failure>> {
         let isolation = options.isolation;
-        let samples = stream::iter(groups.iter().cloned())
-            .map(|group| async move { (GroupSample::take(admin, &group).await, group) });
-        let samples: Vec<_> = samples.buffered(CONCURRENT_GROUPS_MAX).collect().await;
+        let samples = GroupSample::take_all(admin, groups).await;
         let (mut first, mut measurements) = (BTreeMap::new(), BTreeMap::new());
-        for (sample, group) in samples {
+        for (group, sample) in samples {
             match sample {
                 Ok(sample) => first.extend([(group, sample)]),
                 Err(error) => measurements.extend([(group, Err(error))]),

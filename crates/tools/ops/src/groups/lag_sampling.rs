@@ -7,11 +7,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use futures_util::future::try_join3;
-use futures_util::stream::{self, StreamExt as _};
+use futures_util::future::{BoxFuture, join_all, try_join3};
 use keld_client::{
-    Admin, ApiResult, Consumer, ConsumerConfig, GroupDescription, OffsetReset, OffsetSpec,
-    OutagePolicy,
+    Admin, ApiResult, Consumer, ConsumerConfig, GroupDescription, ListedOffset, OffsetReset,
+    OffsetSpec, OutagePolicy,
 };
 use keld_env::Monotonic;
 use keld_types::{GroupId, IsolationLevel, Offset, TopicPartition};
@@ -30,6 +29,13 @@ const POLL_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Maximum number of groups queried concurrently.
 pub(super) const CONCURRENT_GROUPS_MAX: usize = 8;
+
+/// The number of groups that are sampled at once, and share the requests for their log offsets.
+const BATCH_GROUPS_MAX: usize = 64;
+
+/// How much older than the shared log offsets a group's committed offsets may be. Records that are
+/// produced in between count as lag.
+const SKEW_MAX: Duration = Duration::from_millis(500);
 
 /// Interval between samples while waiting for a group to commit.
 pub(super) const SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
@@ -58,6 +64,16 @@ pub(super) struct GroupSample {
     pub(super) description: ApiResult<GroupDescription>,
     pub(super) partitions: BTreeMap<TopicPartition, PartitionOffsets>,
     pub(super) at: Monotonic,
+}
+
+type ListedOffsets = BTreeMap<TopicPartition, ApiResult<ListedOffset>>;
+
+/// The log start offsets, high watermarks and last stable offsets of some partitions.
+#[derive(Debug)]
+struct LogBounds {
+    starts: ListedOffsets,
+    ends: ListedOffsets,
+    stable: ListedOffsets,
 }
 
 /// Whether a partition has unread records.
@@ -96,10 +112,99 @@ impl PartitionOffsets {
     }
 }
 
+impl LogBounds {
+    async fn list(admin: &Admin, partitions: BTreeSet<TopicPartition>) -> Result<Self, Failure> {
+        let wanted = |spec| partitions.iter().map(|partition| (partition.clone(), spec)).collect();
+        let (earliest, latest) = (wanted(OffsetSpec::Earliest), wanted(OffsetSpec::Latest));
+        let (starts, ends, stable) = try_join3(
+            Box::pin(admin.list_offsets(&earliest, IsolationLevel::ReadUncommitted)),
+            Box::pin(admin.list_offsets(&latest, IsolationLevel::ReadUncommitted)),
+            Box::pin(admin.list_offsets(&latest, IsolationLevel::ReadCommitted)),
+        )
+        .await?;
+        Ok(Self { starts, ends, stable })
+    }
+}
+
 impl GroupSample {
     /// Reads the current members and offsets of `group`. Partitions that are assigned but have no
     /// committed offset are included.
     pub(super) async fn take(admin: &Admin, group: &GroupId) -> Result<Self, Failure> {
+        let mut sample = Self::without_bounds(admin, group).await?;
+        let partitions: BTreeSet<TopicPartition> = sample.partitions.keys().cloned().collect();
+        let bounds = LogBounds::list(admin, partitions).await?;
+        sample.add_bounds(admin, &bounds).await;
+        sample.at = admin.client().env().clock.monotonic();
+        Ok(sample)
+    }
+
+    /// Like [`take`](Self::take) for several groups, each of which succeeds or fails on its own.
+    pub(super) async fn take_all(
+        admin: &Admin,
+        groups: &[GroupId],
+    ) -> Vec<(GroupId, Result<Self, Failure>)> {
+        let mut samples = Vec::with_capacity(groups.len());
+        for batch in groups.chunks(BATCH_GROUPS_MAX) {
+            let taken = Self::take_batch(admin, batch).await;
+            samples.extend(batch.iter().cloned().zip(taken));
+        }
+        samples
+    }
+
+    /// Returns one result for each of `groups`, in their order.
+    fn take_batch<'a>(
+        admin: &'a Admin,
+        groups: &'a [GroupId],
+    ) -> BoxFuture<'a, Vec<Result<Self, Failure>>> {
+        Box::pin(async move {
+            if let [group] = groups {
+                return vec![Box::pin(Self::take(admin, group)).await];
+            }
+
+            let mut reads = Vec::new();
+            for group in groups {
+                reads.push(Box::pin(Self::without_bounds(admin, group)));
+            }
+            let samples = join_all(reads).await;
+
+            // The log offsets come second, so that no committed offset is beyond them.
+            let mut partitions = BTreeSet::new();
+            for sample in samples.iter().flatten() {
+                partitions.extend(sample.partitions.keys().cloned());
+            }
+            let listed_at = admin.client().env().clock.monotonic();
+            let bounds = LogBounds::list(admin, partitions).await.ok();
+
+            let mut completions = Vec::new();
+            for (group, sample) in groups.iter().zip(samples) {
+                let bounds = bounds.as_ref();
+                completions.push(Self::complete(admin, group, sample, bounds, listed_at));
+            }
+            join_all(completions).await
+        })
+    }
+
+    /// Adds the `bounds` of a batch to `sample`. Samples the group again on its own if their lookup
+    /// has failed, perhaps for another group's partition, or if another group has delayed it.
+    async fn complete(
+        admin: &Admin,
+        group: &GroupId,
+        sample: Result<Self, Failure>,
+        bounds: Option<&LogBounds>,
+        listed_at: Monotonic,
+    ) -> Result<Self, Failure> {
+        let mut sample = sample?;
+        match bounds {
+            Some(bounds) if listed_at.saturating_sub(sample.at) <= SKEW_MAX => {
+                sample.add_bounds(admin, bounds).await;
+                Ok(sample)
+            }
+            _ => Box::pin(Self::take(admin, group)).await,
+        }
+    }
+
+    /// Reads the part of a sample that the group's coordinator knows.
+    async fn without_bounds(admin: &Admin, group: &GroupId) -> Result<Self, Failure> {
         let description = described(admin, group).await?;
         let mut partitions: BTreeMap<TopicPartition, PartitionOffsets> = BTreeMap::new();
         for (partition, offset) in committed(admin, group, &description).await? {
@@ -114,32 +219,27 @@ impl GroupSample {
                     Some(member.member_id.clone());
             }
         }
-        let wanted = |spec| partitions.keys().map(|partition| (partition.clone(), spec)).collect();
-        let (earliest, latest) = (wanted(OffsetSpec::Earliest), wanted(OffsetSpec::Latest));
-        let (starts, ends, stable) = try_join3(
-            Box::pin(admin.list_offsets(&earliest, IsolationLevel::ReadUncommitted)),
-            Box::pin(admin.list_offsets(&latest, IsolationLevel::ReadUncommitted)),
-            Box::pin(admin.list_offsets(&latest, IsolationLevel::ReadCommitted)),
-        )
-        .await?;
-        for (partition, offsets) in &mut partitions {
-            let found = |listed: &BTreeMap<_, ApiResult<keld_client::ListedOffset>>| {
-                Some(listed.get(partition)?.as_ref().ok()?.offset.get())
-            };
-            offsets.start = found(&starts);
-            offsets.end = found(&ends);
-            offsets.stable = found(&stable);
-        }
-
-        let is_behind = |it: &PartitionOffsets| it.lag(IsolationLevel::ReadUncommitted) > Some(0);
-        let behind = partitions.iter().filter(|(_, offsets)| is_behind(offsets));
-        let positions = behind.filter_map(|(name, it)| Some((name.clone(), it.next()?))).collect();
-        for partition in Box::pin(caught_up(admin, positions)).await {
-            partitions.entry(partition).or_default().reported_lag = Some(0);
-        }
 
         let at = admin.client().env().clock.monotonic();
         Ok(Self { description, partitions, at })
+    }
+
+    /// Sets the log offsets, and finds the partitions whose lag has no record to read.
+    async fn add_bounds(&mut self, admin: &Admin, bounds: &LogBounds) {
+        for (partition, offsets) in &mut self.partitions {
+            let found =
+                |listed: &ListedOffsets| Some(listed.get(partition)?.as_ref().ok()?.offset.get());
+            offsets.start = found(&bounds.starts);
+            offsets.end = found(&bounds.ends);
+            offsets.stable = found(&bounds.stable);
+        }
+
+        let is_behind = |it: &PartitionOffsets| it.lag(IsolationLevel::ReadUncommitted) > Some(0);
+        let behind = self.partitions.iter().filter(|(_, offsets)| is_behind(offsets));
+        let positions = behind.filter_map(|(name, it)| Some((name.clone(), it.next()?))).collect();
+        for partition in Box::pin(caught_up(admin, positions)).await {
+            self.partitions.entry(partition).or_default().reported_lag = Some(0);
+        }
     }
 
     /// The total lag in offsets.
@@ -258,12 +358,7 @@ pub(super) async fn resample(
             return later;
         }
         clock.sleep_until(deadline.min(now + SAMPLE_INTERVAL)).await;
-        let mut samples = Vec::new();
-        for group in stalled {
-            samples.push(async move { (GroupSample::take(admin, &group).await, group) });
-        }
-        let mut samples = stream::iter(samples).buffered(CONCURRENT_GROUPS_MAX);
-        while let Some((sample, group)) = samples.next().await {
+        for (group, sample) in GroupSample::take_all(admin, &stalled).await {
             // If the request failed, the group keeps its previous sample.
             later.extend(sample.ok().map(|sample| (group, sample)));
         }
