@@ -56,6 +56,13 @@ impl Client {
         self.inner.slots.lock().retain(|_, slot| matches!(slot, Slot::Connecting(_)));
     }
 
+    /// Like [`close_connections`](Self::close_connections), but only for the connections of this
+    /// [`separate`](Self::separate) client and its clones.
+    pub(crate) fn close_own_connections(&self) {
+        let mut slots = self.inner.slots.lock();
+        slots.retain(|(_, lane), slot| *lane != self.lane || matches!(slot, Slot::Connecting(_)));
+    }
+
     /// Runs `task`, a future that sends several requests without awaiting each response, and
     /// ensures that the requests reach the broker in the order in which they were created.
     ///

@@ -384,3 +384,26 @@ fn a_member_evicted_during_a_rejoin_gets_its_assignment_back() {
         .expect("works");
     assert!(broker.state().join_refusals.is_empty());
 }
+
+#[test]
+fn a_dropped_consumer_closes_its_fetch_connections() {
+    let (simulation, broker, _broker_process, process) = world(1, 3);
+    let env = process.env().clone();
+    let counts = simulation.run(&process, async move {
+        let open = || std::sync::Arc::strong_count(&broker.state().fetch_connections) - 1;
+        let client = Client::connect(env.clone(), config()).await.expect("the broker is there");
+        let mut consumer = Consumer::new(&client, ConsumerConfig::default()).expect("valid");
+        consumer.assign([tp(0)]).expect("no subscription");
+        consumer.seek(&tp(0), Offset::new(0)).expect("assigned");
+        read(&mut consumer, 3).await.expect("readable");
+        let before = open();
+
+        drop(consumer);
+        // Simulated time, in which the broker ends a held fetch and sees the connection close.
+        env.clock.sleep_until(env.clock.monotonic() + Duration::from_secs(5)).await;
+        (before, open())
+    });
+    let (before, after) = counts.expect("ends");
+    assert!(before > 0);
+    assert_eq!(after, 0);
+}

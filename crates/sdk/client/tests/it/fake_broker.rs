@@ -87,6 +87,8 @@ pub(crate) struct State {
     pub(crate) api_versions_max: i16,
     pub(crate) metadata_version_max: Option<i16>,
     pub(crate) requests: Vec<ApiKey>,
+    /// Each open connection that has carried a Fetch request holds a clone.
+    pub(crate) fetch_connections: Arc<()>,
     pub(crate) transactions: Transactions,
     next_producer: i64,
     generation: i32,
@@ -188,6 +190,7 @@ impl FakeBroker {
 
     async fn serve(self, mut stream: Box<dyn Stream>, env: Env) {
         let mut buffer = BytesMut::new();
+        let mut fetches = Vec::new();
         loop {
             let mut chunk = [0; 4096];
             match poll_fn(|cx| stream.poll_read(cx, &mut chunk)).await {
@@ -201,6 +204,9 @@ impl FakeBroker {
                     break;
                 }
                 let frame = buffer.split_to(4 + length).freeze().slice(4..);
+                if fetches.is_empty() && frame.starts_with(&ApiKey::Fetch.code().to_be_bytes()) {
+                    fetches.push(Arc::clone(&self.state().fetch_connections));
+                }
                 let Some(answer) = self.answer(frame, &env).await else { return };
                 let mut rest = &answer[..];
                 while !rest.is_empty() {
