@@ -72,6 +72,28 @@ fn applying_a_directory_is_idempotent_and_picks_up_changes() {
     dev.stop();
 }
 
+#[test]
+fn new_topics_of_one_request_keep_their_own_errors_and_their_order() {
+    let dir = tempfile::tempdir().expect("temporary directory");
+    let dev = Dev::start(&dir.path().join("data"));
+    let folder = Folder::new(dir.path());
+    folder.write("topics/a.properties", "partitions=1\n");
+    folder.write("topics/b.properties", "retention.ms=nothing\n");
+    folder.write("topics/c.properties", "retention.ms=never\n");
+    let error = refused(&dev, &folder.line(""));
+    assert!(error.contains("topic b: Invalid value nothing"), "{error}");
+    assert_eq!(ok(&dev, "topic list -o json", ""), "[]\n");
+
+    folder.write("topics/b.properties", "partitions=2\n");
+    folder.write("topics/c.properties", "partitions=3\n");
+    assert_eq!(
+        ok(&dev, &folder.line(""), ""),
+        "create topic a: partitions=1\ncreate topic b: partitions=2\ncreate topic c: partitions=3\n"
+    );
+    assert_eq!(ok(&dev, &folder.line(""), ""), "no changes: the cluster matches the directory\n");
+    dev.stop();
+}
+
 /// Extracts the plan ID from the output of a dry run of `keld apply`.
 fn plan_of(told: &str) -> String {
     let last = told.lines().last().expect("a line");

@@ -1,6 +1,7 @@
 //! Reconciles a cluster's topics, configs, schemas, users, ACLs, quotas, pipes, views and dashboards
 //! with a directory.
 
+mod batches;
 mod change;
 mod cluster;
 mod desired_state;
@@ -23,6 +24,7 @@ use std::path::Path;
 use keld_client::Admin;
 use serde::{Serialize, Serializer};
 
+use self::batches::batches;
 use self::change::{Change, Setting};
 use self::cluster::TargetCluster;
 use self::desired_state::DesiredState;
@@ -129,9 +131,9 @@ impl ApplyPlan {
             plan(&desired, &cluster.read_state(&desired, options.prune).await?, options)?;
         Box::pin(passwords::add_changed(&cluster.admin, &desired, &mut plan.changes, monitor))
             .await?;
-        for change in &plan.changes {
-            cluster.apply(change, true).await?;
-            if let Change::Pipes(change) = change
+        for batch in batches(&plan.changes) {
+            cluster.apply_batch(batch, true, |_, _| {}).await?;
+            if let [Change::Pipes(change)] = batch
                 && let Some(pipe) = change.declared()
                 && let Some(note) = crate::pipes::resume_note(&cluster.admin, &pipe).await
             {
@@ -195,11 +197,13 @@ impl ApplyPlan {
     }
 
     /// Applies the changes in order and passes each to `on_applied`, with its warnings. Stops at the
-    /// first failure.
+    /// first failure, but the other new topics of the same request are still created and passed on.
     pub async fn execute(&self, mut on_applied: impl FnMut(ChangeReport, Vec<String>)) -> Outcome {
-        for change in &self.plan.changes {
-            let warnings = self.cluster.apply(change, false).await?;
-            on_applied(ChangeReport::of(change), warnings);
+        for batch in batches(&self.plan.changes) {
+            let report = |change: &Change, warnings: Vec<String>| {
+                on_applied(ChangeReport::of(change), warnings);
+            };
+            self.cluster.apply_batch(batch, false, report).await?;
         }
         Ok(())
     }

@@ -82,6 +82,13 @@ impl fmt::Display for QuotaOwner {
 }
 
 impl Change {
+    pub(super) fn new_topic(&self) -> Option<&NewTopic> {
+        match self {
+            Self::Create(topic) => Some(topic),
+            _ => None,
+        }
+    }
+
     pub(super) fn verb(&self) -> &'static str {
         match self {
             Self::Create(_)

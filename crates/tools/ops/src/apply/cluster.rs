@@ -5,7 +5,7 @@ use std::num::NonZeroU32;
 
 use keld_client::{
     Admin, ApiError, ClientError, ConfigEntry, ConfigOperation, ConfigResource, ConfigResourceType,
-    QuotaEntity, QuotaMatch, ScramChange,
+    NewTopic, QuotaEntity, QuotaMatch, ScramChange,
 };
 use keld_command::sql_declarations::SqlRequest;
 use keld_links::is_link_option;
@@ -216,8 +216,8 @@ impl TargetCluster {
             };
             let entries = entries.into_iter().filter(|it| is_set(it) && !is_link_option(&it.name));
             let settings = entries.map(|entry| (entry.name, entry.value)).collect();
-            match current.topics.iter_mut().find(|(name, _)| name.as_str() == resource.name) {
-                Some((_, present)) => present.settings = settings,
+            match current.topics.get_mut(resource.name.as_str()) {
+                Some(present) => present.settings = settings,
                 None => current.brokers = settings,
             }
         }
@@ -269,12 +269,41 @@ impl TargetCluster {
         Ok(names.collect())
     }
 
-    /// Applies a change, or only validates it if `is_check`. Returns its warnings.
-    pub(super) async fn apply(
+    /// Applies one of the plan's batches, or only validates it if `is_check`. Passes each successful
+    /// change to `on_applied` with its warnings, and returns the first failure.
+    pub(super) async fn apply_batch(
         &self,
-        change: &Change,
+        batch: &[Change],
         is_check: bool,
-    ) -> Result<Vec<String>, Failure> {
+        mut on_applied: impl FnMut(&Change, Vec<String>),
+    ) -> Outcome {
+        let topics: Vec<NewTopic> = batch.iter().filter_map(Change::new_topic).cloned().collect();
+        let mut results = BTreeMap::new();
+        if topics.len() > 1 {
+            results = self.admin.create_topics(&topics, is_check).await?;
+        }
+
+        let mut outcome: Outcome = Ok(());
+        for change in batch {
+            let result = change.new_topic().and_then(|topic| results.remove(&topic.name));
+            match result {
+                // A topic after a failed one exists too, so it must be reported.
+                Some(Ok(_)) => on_applied(change, Vec::new()),
+                _ if outcome.is_err() => {}
+                Some(Err(error)) if !may_succeed_alone(&error) => {
+                    outcome = Err(named_error(&change.what(), &error));
+                }
+                Some(Err(_)) | None => match self.apply(change, is_check).await {
+                    Ok(warnings) => on_applied(change, warnings),
+                    Err(failure) => outcome = Err(failure),
+                },
+            }
+        }
+        outcome
+    }
+
+    /// Applies a change, or only validates it if `is_check`. Returns its warnings.
+    async fn apply(&self, change: &Change, is_check: bool) -> Result<Vec<String>, Failure> {
         let admin = &self.admin;
         let result = match change {
             Change::Create(topic) => {
@@ -360,6 +389,11 @@ impl TargetCluster {
     fn registry(&self) -> Result<&SchemaRegistry, Failure> {
         self.registry.as_ref().ok_or_else(|| Failure::failed("the schema registry is not open"))
     }
+}
+
+/// Whether the size of a CreateTopics request may be the reason for a topic's `error`.
+fn may_succeed_alone(error: &ApiError) -> bool {
+    matches!(error.code, ErrorCode::POLICY_VIOLATION | ErrorCode::THROTTLING_QUOTA_EXCEEDED)
 }
 
 fn named_error(what: &str, error: &ApiError) -> Failure {
