@@ -13,9 +13,15 @@ use tokio::sync::mpsc;
 use keld_command::command_error::Failure;
 use keld_command::shutdown_signal::Stop;
 
-/// The maximum number of input records that are read ahead of the producer. This applies
-/// backpressure when the broker is slower than the input.
-const PIECES_AHEAD_MAX: usize = 1024;
+/// The maximum number of records that the reading thread hands over at once.
+const CHUNK_PIECES_MAX: usize = 256;
+
+/// The maximum number of chunks that are read ahead of the producer. This applies backpressure when
+/// the broker is slower than the input.
+const CHUNKS_AHEAD_MAX: usize = 4;
+
+/// The size of one read of an input file, and the most bytes that are split at once.
+pub const READ_BYTES: usize = 64 << 10;
 
 /// The maximum size in bytes of one input record. It exceeds any broker's default limit and bounds
 /// memory use.
@@ -24,11 +30,16 @@ const PIECE_BYTES_MAX: usize = 64 << 20;
 /// The byte-order marks of UTF-8, UTF-16BE, UTF-32LE (which starts like UTF-16LE) and UTF-32BE.
 const MARKS: [&[u8]; 4] = [b"\xef\xbb\xbf", b"\xfe\xff", b"\xff\xfe\0\0", b"\0\0\xfe\xff"];
 
+/// Consecutive records of the input.
+type Chunk = Vec<Vec<u8>>;
+
 /// Reads a command's input and splits it into records at a delimiter. The delimiter is not part of
 /// a record.
 #[derive(Debug)]
 pub struct InputRecords {
-    receiver: mpsc::Receiver<std::io::Result<Vec<u8>>>,
+    receiver: mpsc::Receiver<io::Result<Chunk>>,
+    /// The rest of the chunk that was received last.
+    pieces: std::vec::IntoIter<Vec<u8>>,
     /// The handle through which a stop signal ends the reading of input. It is `None` after that
     /// has happened, and from then on only records that were already read are returned.
     stop: Option<Stop>,
@@ -43,7 +54,7 @@ impl InputRecords {
         delimiter: u8,
         named: Option<&'static Encoding>,
     ) -> Self {
-        let (sender, receiver) = mpsc::channel(PIECES_AHEAD_MAX);
+        let (sender, receiver) = mpsc::channel(CHUNKS_AHEAD_MAX);
         let work = move || {
             let mut input = match without_mark(input, named) {
                 Ok(input) => input,
@@ -53,23 +64,23 @@ impl InputRecords {
                     return;
                 }
             };
-            loop {
-                let mut piece = Vec::new();
-                let read = read_piece(&mut *input, delimiter, &mut piece);
-                let (piece, is_last) = match read {
-                    Ok(0) => return,
-                    Ok(_) => (Ok(piece), false),
-                    Err(error) => (Err(error), true),
-                };
+            let mut partial = Vec::new();
+            while let Some(chunk) = read_chunk(&mut *input, delimiter, &mut partial).transpose() {
+                let is_last = chunk.is_err();
                 // The receiver is gone if the command has ended.
-                if sender.blocking_send(piece).is_err() || is_last {
+                if sender.blocking_send(chunk).is_err() || is_last {
                     return;
                 }
             }
         };
         // Dropping the handle detaches the work.
         drop(env.spawn.blocking("read input", Box::new(work)));
-        Self { receiver, stop: Stop::on_signals(env).ok(), is_cut: false }
+        Self {
+            receiver,
+            pieces: Vec::new().into_iter(),
+            stop: Stop::on_signals(env).ok(),
+            is_cut: false,
+        }
     }
 
     /// Whether a stop was requested before the end of the input.
@@ -79,7 +90,13 @@ impl InputRecords {
 
     /// Returns the next record, or `None` at the end.
     pub async fn next(&mut self) -> Result<Option<Vec<u8>>, Failure> {
-        let piece = match &mut self.stop {
+        if let Some(piece) = self.pieces.next() {
+            return Ok(Some(piece));
+        }
+
+        // The producer's tasks share this thread, and must send while the input keeps up.
+        tokio::task::yield_now().await;
+        let chunk = match &mut self.stop {
             None => self.receiver.recv().await,
             Some(stop) => tokio::select! {
                 biased;
@@ -89,12 +106,15 @@ impl InputRecords {
                     self.receiver.close();
                     self.receiver.recv().await
                 }
-                piece = self.receiver.recv() => piece,
+                chunk = self.receiver.recv() => chunk,
             },
         };
-        match piece {
+        match chunk {
             None => Ok(None),
-            Some(Ok(piece)) => Ok(Some(piece)),
+            Some(Ok(chunk)) => {
+                self.pieces = chunk.into_iter();
+                Ok(self.pieces.next())
+            }
             Some(Err(error)) => Err(Failure::failed(format!("cannot read the input: {error}"))),
         }
     }
@@ -165,37 +185,49 @@ impl Read for Transcoder {
     }
 }
 
-/// Reads up to the delimiter and discards it. Returns the bytes consumed, or 0 at the end.
-fn read_piece(
+/// Reads at least one record, or returns `None` at the end. It never waits for more input once it
+/// has a record. `partial` carries the start of an unfinished record from one call to the next.
+fn read_chunk(
     input: &mut dyn BufRead,
     delimiter: u8,
-    piece: &mut Vec<u8>,
-) -> std::io::Result<usize> {
-    let mut consumed = 0;
-    loop {
+    partial: &mut Vec<u8>,
+) -> io::Result<Option<Chunk>> {
+    let mut chunk = Chunk::new();
+    while chunk.is_empty() {
         let available = input.fill_buf()?;
         if available.is_empty() {
-            break;
+            return Ok((!partial.is_empty()).then(|| vec![take_piece(partial, delimiter)]));
         }
-        let end = available.iter().position(|byte| *byte == delimiter);
-        let taken = end.unwrap_or(available.len());
-        piece.extend_from_slice(&available[..taken]);
-        let used = taken + usize::from(end.is_some());
+
+        // So only the first record can be too long, and its error discards no earlier one.
+        let available = &available[..available.len().min(READ_BYTES)];
+        let mut used = 0;
+        while used < available.len() && chunk.len() < CHUNK_PIECES_MAX {
+            let rest = &available[used..];
+            let end = memchr::memchr(delimiter, rest);
+            let length = end.unwrap_or(rest.len());
+            partial.extend_from_slice(&rest[..length]);
+            if partial.len() > PIECE_BYTES_MAX {
+                return Err(io::Error::other(format!(
+                    "a record is longer than {PIECE_BYTES_MAX} bytes; is the delimiter right?"
+                )));
+            }
+            used += length + usize::from(end.is_some());
+            if end.is_some() {
+                chunk.push(take_piece(partial, delimiter));
+            }
+        }
         input.consume(used);
-        consumed += used;
-        if piece.len() > PIECE_BYTES_MAX {
-            return Err(std::io::Error::other(format!(
-                "a record is longer than {PIECE_BYTES_MAX} bytes; is the delimiter right?"
-            )));
-        }
-        if end.is_some() {
-            break;
-        }
     }
-    if delimiter == b'\n' && piece.last() == Some(&b'\r') {
-        piece.pop();
+    Ok(Some(chunk))
+}
+
+/// Takes the complete record in `partial`, without the carriage return of a CRLF line end.
+fn take_piece(partial: &mut Vec<u8>, delimiter: u8) -> Vec<u8> {
+    if delimiter == b'\n' && partial.last() == Some(&b'\r') {
+        partial.pop();
     }
-    Ok(consumed)
+    std::mem::take(partial)
 }
 
 #[cfg(test)]
@@ -204,16 +236,18 @@ mod tests {
 
     fn read(bytes: &[u8], delimiter: u8) -> io::Result<Vec<Vec<u8>>> {
         // One byte per read, like a slow pipe.
-        let slow = io::BufReader::with_capacity(1, io::Cursor::new(bytes.to_vec()));
-        let mut input = without_mark(Box::new(slow), None)?;
-        let mut pieces = Vec::new();
-        loop {
-            let mut piece = Vec::new();
-            if read_piece(&mut *input, delimiter, &mut piece)? == 0 {
-                return Ok(pieces);
-            }
-            pieces.push(piece);
+        Ok(chunks(bytes, delimiter, 1)?.concat())
+    }
+
+    fn chunks(bytes: &[u8], delimiter: u8, read_bytes: usize) -> io::Result<Vec<Chunk>> {
+        let input = io::BufReader::with_capacity(read_bytes, io::Cursor::new(bytes.to_vec()));
+        let mut input = without_mark(Box::new(input), None)?;
+        let mut partial = Vec::new();
+        let mut all = Vec::new();
+        while let Some(chunk) = read_chunk(&mut *input, delimiter, &mut partial)? {
+            all.push(chunk);
         }
+        Ok(all)
     }
 
     fn pieces(text: &str, delimiter: u8) -> Vec<String> {
@@ -226,6 +260,28 @@ mod tests {
         assert_eq!(pieces("a\nb\r\n\nc", b'\n'), ["a", "b", "", "c"]);
         assert_eq!(pieces("a;b;", b';'), ["a", "b"]);
         assert_eq!(pieces("", b'\n'), [""; 0]);
+    }
+
+    #[test]
+    fn records_do_not_depend_on_the_size_of_reads() {
+        let text = "a\r\n\nbc\r\r\n".repeat(200) + "last\r";
+        let expected = read(text.as_bytes(), b'\n').expect("memory");
+        assert_eq!(expected.len(), 601);
+        for read_bytes in [2, 7, READ_BYTES] {
+            let found = chunks(text.as_bytes(), b'\n', read_bytes).expect("memory");
+            assert_eq!(found.concat(), expected, "{read_bytes}");
+            assert!(found.iter().all(|chunk| (1..=CHUNK_PIECES_MAX).contains(&chunk.len())));
+        }
+    }
+
+    #[test]
+    fn complete_records_are_returned_without_another_read() {
+        let mut input = io::Cursor::new("a\nb\nc").chain(io::Cursor::new("d\n"));
+        let mut partial = Vec::new();
+        let mut next = || read_chunk(&mut input, b'\n', &mut partial).expect("memory");
+        assert_eq!(next(), Some(vec![b"a".to_vec(), b"b".to_vec()]));
+        assert_eq!(next(), Some(vec![b"cd".to_vec()]));
+        assert_eq!(next(), None);
     }
 
     #[test]
@@ -256,10 +312,10 @@ mod tests {
         let bytes = io::Cursor::new(b"\xbf\xe2\n\xbf\n");
         let mut input = without_mark(Box::new(bytes), Some(encoding_rs::GBK)).expect("memory");
 
-        let mut piece = Vec::new();
-        read_piece(&mut *input, b'\n', &mut piece).expect("valid");
-        assert_eq!(piece, "库".as_bytes());
-        let error = read_piece(&mut *input, b'\n', &mut piece).expect_err("half a character");
+        let mut partial = Vec::new();
+        let chunk = read_chunk(&mut *input, b'\n', &mut partial).expect("valid");
+        assert_eq!(chunk.expect("a record"), ["库".as_bytes()]);
+        let error = read_chunk(&mut *input, b'\n', &mut partial).expect_err("half a character");
         assert!(error.to_string().starts_with("line 2 is not valid GBK"), "{error}");
     }
 

@@ -31,7 +31,7 @@ use keld_ops::shared_reports::Note;
 use keld_ops::shutdown_signal::Stop;
 use keld_ops::text_formatting::plural;
 use keld_terminal::delivery_tracker::DeliveryTracker;
-use keld_terminal::input::InputRecords;
+use keld_terminal::input::{InputRecords, READ_BYTES};
 use keld_terminal::output::{OutputFormat, ReportTable};
 use keld_terminal::stdio::Terminal;
 
@@ -166,7 +166,7 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Produce) -> Ou
                 |error: std::io::Error| Failure::failed(format!("cannot read {path}: {error}"));
             let file = std::fs::File::open(path).map_err(unreadable)?;
             let copy = file.try_clone().map_err(unreadable)?;
-            (Box::new(std::io::BufReader::new(file)), Some(copy))
+            (Box::new(std::io::BufReader::with_capacity(READ_BYTES, file)), Some(copy))
         }
         None => match terminal.take_input() {
             Some(input) => (input as Box<dyn BufRead + Send>, None),

@@ -68,15 +68,14 @@ impl<'a> Records<'a> {
         })
     }
 
-    fn plain(&mut self, piece: Bytes) -> ProducerRecord {
+    fn plain(&mut self, mut value: Bytes) -> ProducerRecord {
         let mut record = self.template.clone();
-        let mut value = piece.clone();
         let length = self.key_delimiter.len();
         if length > 0 {
-            match piece.windows(length).position(|window| window == self.key_delimiter) {
+            match value.windows(length).position(|window| window == self.key_delimiter) {
                 Some(at) => {
-                    record.key = Some(piece.slice(..at));
-                    value = piece.slice(at + length..);
+                    record.key = Some(value.slice(..at));
+                    value = value.slice(at + length..);
                 }
                 None => {
                     let (count, first) = self.without_key.unwrap_or((0, self.number));

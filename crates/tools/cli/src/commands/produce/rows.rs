@@ -22,6 +22,7 @@ use keld_pipes::rows::{
 };
 use keld_pipes::{DecimalMark, RecordError, RegisteredSchema};
 use keld_terminal::delivery_tracker::DeliveryTracker;
+use keld_terminal::input::READ_BYTES;
 use keld_terminal::stdio::Terminal;
 use keld_types::{ErrorCode, TopicName};
 
@@ -29,9 +30,6 @@ use super::destination::Destination;
 
 /// The maximum size of a row in bytes. It exceeds any broker's default limit and bounds memory use.
 const ROW_BYTES_MAX: usize = 16 << 20;
-
-/// The size of one read of the input.
-const READ_BYTES: usize = 64 << 10;
 
 /// How long the reader may wait for more rows to look at, before it sends those that it has.
 const SAMPLE_TIMEOUT: Duration = Duration::from_millis(500);
