@@ -93,7 +93,8 @@ pub use external_registry::{ExternalRegistry, RegistryCallError, RegistryRequest
 pub use metadata::{BrokerMetadata, ClusterMetadata, PartitionMetadata, TopicMetadata};
 pub use outage_policy::OutagePolicy;
 pub use producer::{
-    Delivery, Producer, ProducerConfig, ProducerRecord, RecordMetadata, partition_for_key,
+    Delivery, DeliverySet, Producer, ProducerConfig, ProducerRecord, RecordMetadata,
+    partition_for_key,
 };
 pub use schemas::{AbsentFields, SchemaFault, SchemaLookupError, Schemas};
 pub use share::{AcknowledgeType, ShareConsumer, ShareConsumerConfig, ShareRecord};

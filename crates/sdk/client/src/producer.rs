@@ -8,6 +8,7 @@
 mod accumulator;
 mod batch;
 mod delivery;
+mod delivery_set;
 mod encoded_batches;
 mod partitioner;
 mod sender;
@@ -16,6 +17,7 @@ mod transaction;
 pub(crate) use accumulator::PartitionRegistration;
 pub(crate) use batch::ProducerIdentity;
 pub use delivery::Delivery;
+pub use delivery_set::DeliverySet;
 pub use partitioner::partition_for_key;
 
 use crate::client::Client;

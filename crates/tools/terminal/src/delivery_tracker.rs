@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use futures_util::stream::{FuturesUnordered, StreamExt};
+use futures_util::stream::StreamExt;
 use keld_client::{
-    Client, ClientError, Delivery, Producer, ProducerConfig, ProducerRecord, TransactionConfig,
+    Client, ClientError, DeliverySet, Producer, ProducerConfig, ProducerRecord, TransactionConfig,
     TransactionalProducer,
 };
 use keld_env::Clock;
@@ -49,7 +49,7 @@ enum Sender {
 #[derive(Debug)]
 struct Records {
     sender: Sender,
-    in_flight: FuturesUnordered<Delivery>,
+    in_flight: DeliverySet,
     sync: bool,
     written: u64,
     failed: u64,
@@ -74,7 +74,7 @@ impl DeliveryTracker {
     }
 
     fn by(client: &Client, sender: Sender, sync: bool) -> Result<Self, Failure> {
-        let in_flight = FuturesUnordered::new();
+        let in_flight = DeliverySet::default();
         Ok(Self {
             records: Records { sender, in_flight, sync, written: 0, failed: 0 },
             stop: Stop::on_signals(client.env())?,

@@ -28,6 +28,13 @@ pub struct Delivery {
     waits: Option<(usize, usize)>,
 }
 
+impl Delivery {
+    /// Identifies the record's batch for as long as this future exists.
+    pub(super) fn batch_id(&self) -> usize {
+        Arc::as_ptr(&self.results).addr()
+    }
+}
+
 impl Future for Delivery {
     type Output = Result<RecordMetadata, ClientError>;
 
