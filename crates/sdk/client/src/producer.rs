@@ -7,6 +7,7 @@
 
 mod accumulator;
 mod batch;
+mod batch_size;
 mod delivery;
 mod delivery_set;
 mod encoded_batches;
@@ -50,6 +51,10 @@ pub struct ProducerConfig {
     pub linger: Duration,
     /// `batch.size`: the size in bytes at which a batch is sent without lingering. Default: 16 KiB.
     pub batch_bytes: usize,
+    /// A larger batch size in bytes for bulk writes. It applies once 1 MiB of records is
+    /// acknowledged, and until a broker rejects a batch. It has no effect with `acks=0`. Default:
+    /// `None`.
+    pub bulk_batch_bytes: Option<usize>,
     /// `max.request.size`: the maximum size of a request or record, in bytes. Default: 1 MiB.
     pub request_bytes_max: usize,
     /// `buffer.memory`: the bytes of buffered records at which `send` blocks. Default: 32 MiB.
@@ -74,6 +79,7 @@ impl Default for ProducerConfig {
             compression: Compression::None.into(),
             linger: Duration::from_millis(5),
             batch_bytes: 16_384,
+            bulk_batch_bytes: None,
             request_bytes_max: 1_048_576,
             buffer_bytes: 32 << 20,
             block_max: Duration::from_secs(60),

@@ -17,6 +17,7 @@ mod transaction;
 pub(crate) use transaction::PartitionRegistration;
 
 use super::batch::{Batch, BatchBytes, BatchCore, Incomplete, OpenBatch, ProducerIdentity};
+use super::batch_size::BatchSize;
 use super::delivery::{Delivery, Promise};
 use super::partitioner::partition_for_key;
 use super::{ProducerConfig, ProducerRecord};
@@ -70,7 +71,7 @@ struct Sticky {
 #[derive(Debug)]
 pub(super) struct Accumulator {
     compression: CompressionWithLevel,
-    batch_bytes: usize,
+    batch_size: BatchSize,
     linger: Duration,
     delivery_timeout: Duration,
     in_flight_max: usize,
@@ -148,7 +149,7 @@ impl Accumulator {
     pub(super) fn new(config: &ProducerConfig) -> Self {
         Self {
             compression: config.compression,
-            batch_bytes: config.batch_bytes,
+            batch_size: BatchSize::new(config),
             linger: config.linger,
             delivery_timeout: config.delivery_timeout,
             in_flight_max: config.in_flight_max,
@@ -202,7 +203,7 @@ impl Accumulator {
     ) -> Option<PartitionIndex> {
         let last = self.sticky.get_mut(&topic.name);
         if let Some(sticky) = last
-            && sticky.bytes < self.batch_bytes
+            && sticky.bytes < self.batch_size.bytes()
         {
             sticky.bytes += size;
             return Some(sticky.partition);
@@ -237,12 +238,13 @@ impl Accumulator {
         if let Some(failure) = self.transaction.as_ref().and_then(Transaction::failure) {
             return Err(failure.clone());
         }
+        let batch_bytes = self.batch_size.bytes();
         let queue = self.queues.entry(partition).or_default();
         let mut is_ready = false;
         let is_full = queue
             .open
             .as_ref()
-            .is_some_and(|open| open.builder.size() + record.size_max() > self.batch_bytes);
+            .is_some_and(|open| open.builder.size() + record.size_max() > batch_bytes);
         if is_full {
             queue.close_open();
             is_ready = true;
@@ -259,7 +261,7 @@ impl Accumulator {
                 is_ready = true;
                 let core = BatchCore { id, promise: Promise::default(), memory, created: now() };
                 // A batch that follows a full one will probably fill too.
-                let capacity = if is_full { self.batch_bytes } else { 0 };
+                let capacity = if is_full { batch_bytes } else { 0 };
                 let builder = BatchBuilder::new(self.compression).capacity(capacity);
                 let builder = builder.transactional(self.transaction.is_some());
                 queue.open.insert(OpenBatch { builder, core })
@@ -278,7 +280,7 @@ impl Accumulator {
             });
         }
         let delivery = open.core.promise.add(timestamp);
-        let is_full = open.builder.size() >= self.batch_bytes;
+        let is_full = open.builder.size() >= batch_bytes;
         if is_full {
             queue.close_open();
         }
@@ -532,6 +534,7 @@ impl Accumulator {
         let (error, record_errors) = match outcome {
             Outcome::Written { base_offset, log_append_time } => {
                 queue.is_known_to_broker = true;
+                self.batch_size.note_written(batch.core.memory.num_permits());
                 self.incomplete.remove(batch.core.id);
                 batch.succeed(partition, base_offset, log_append_time);
                 return MetadataAction::Nothing;
@@ -550,7 +553,12 @@ impl Accumulator {
             Outcome::Lost(error) => (error, BTreeMap::new()),
         };
         let code = error.code();
-        let is_too_large = code == Some(ErrorCode::MESSAGE_TOO_LARGE);
+        if !error.is_retriable() && !code.is_some_and(is_sequence_error) {
+            self.batch_size.note_rejected();
+        }
+        // Before Kafka 4.0, a topic's `segment.bytes` can be smaller than a grown batch.
+        let is_too_large = code == Some(ErrorCode::MESSAGE_TOO_LARGE)
+            || (code == Some(ErrorCode::RECORD_LIST_TOO_LARGE) && self.batch_size.has_grown());
         // A batch from `append_batch` has a single `Delivery` and is never split.
         if is_too_large && batch.core.promise.count() > 1 {
             match batch.split(self.compression) {

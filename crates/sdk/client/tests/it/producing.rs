@@ -109,6 +109,31 @@ fn acknowledged_offsets_match_the_log_for_every_codec() {
 }
 
 #[test]
+fn bulk_batches_grow_and_still_fit_a_small_limit_of_the_broker() {
+    for limit in [None, Some(20_000)] {
+        let mut simulation = Simulation::new(4);
+        let (broker, _process) = FakeBroker::start(&mut simulation, 1);
+        broker.state().batch_bytes_max = limit;
+        let process = simulation.process("client");
+        // The small buffer makes later records wait for the acks of earlier ones.
+        let bulk = ProducerConfig {
+            bulk_batch_bytes: Some(64 << 10),
+            buffer_bytes: 512 << 10,
+            linger: Duration::from_secs(1),
+            ..ProducerConfig::default()
+        };
+        let results = produce(&simulation, &process, config(), bulk, 60_000);
+        assert!(results.iter().all(Result::is_ok), "{limit:?}");
+
+        let state = broker.state();
+        let log = &state.logs[&("t".to_owned(), 0)];
+        assert!(log.values() == numbers(0..60_000), "{limit:?}");
+        let has_large = log.batches.iter().any(|batch| batch.bytes().len() > 20_000);
+        assert_eq!(has_large, limit.is_none());
+    }
+}
+
+#[test]
 fn a_batch_too_large_for_the_broker_is_split_and_a_record_too_large_fails_alone() {
     let mut simulation = Simulation::new(4);
     let (broker, _process) = FakeBroker::start(&mut simulation, 1);

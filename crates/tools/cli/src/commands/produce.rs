@@ -56,6 +56,9 @@ UTF-8 mark is removed, and input with a UTF-16 mark is converted to UTF-8.";
 /// The maximum size of the input with `--whole`, which bounds memory use.
 const WHOLE_BYTES_MAX: u64 = 64 << 20;
 
+/// The batch size for large input, unless the user sets `batch.size`.
+const BULK_BATCH_BYTES: usize = 256 << 10;
+
 #[derive(Debug, Args)]
 pub(super) struct Produce {
     #[command(flatten)]
@@ -155,6 +158,9 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Produce) -> Ou
         config.create_topics = text.to_lowercase().parse().map_err(|_| {
             Failure::usage(format!("allow.auto.create.topics={text} must be true or false"))
         })?;
+    }
+    if settings.get("batch.size").is_none() {
+        config.bulk_batch_bytes = Some(BULK_BATCH_BYTES);
     }
     if settings.get("compression.type").is_none() {
         config.compression = compression_at_level(&verb.compression, &settings)?;
