@@ -14,6 +14,7 @@
 //! numerically, everything else as text. A decimal, a date or a time that has a schema is compared
 //! by its meaning.
 
+mod literal_set;
 mod parser;
 pub(crate) mod partial;
 
@@ -24,6 +25,7 @@ use keld_schemas::{Node, TimeValue, TypeTree, decimal};
 use regex::bytes::{Regex, RegexBuilder};
 use serde_json::Value;
 
+use self::literal_set::LiteralSet;
 use crate::json_reader::{Selection, read_json};
 use crate::path_pattern::PathPattern;
 
@@ -100,6 +102,8 @@ enum Expression {
     Has(Part),
     Compared(Part, Operator, Literal),
     Matches(Part, Regex),
+    /// The list after `in`: a set, and the equality comparisons that define its result.
+    OneOf(Box<LiteralSet>, Box<Expression>),
 }
 
 /// The part of a record that an expression refers to.
@@ -192,14 +196,17 @@ impl Number {
         whole.or_else(|| text.parse().ok().filter(|real: &f64| real.is_finite()).map(Self::Real))
     }
 
-    fn compare(self, other: Self) -> Option<Ordering> {
-        let real = |number| match number {
+    fn to_f64(self) -> f64 {
+        match self {
             Self::Whole(whole) => whole as f64,
             Self::Real(real) => real,
-        };
+        }
+    }
+
+    fn compare(self, other: Self) -> Option<Ordering> {
         match (self, other) {
             (Self::Whole(one), Self::Whole(two)) => Some(one.cmp(&two)),
-            _ => real(self).partial_cmp(&real(other)),
+            _ => self.to_f64().partial_cmp(&other.to_f64()),
         }
     }
 }
@@ -488,7 +495,7 @@ impl Expression {
             Self::Any(all) | Self::All(all) => {
                 all.iter().for_each(|one| one.collect_fields(of_key, found));
             }
-            Self::Not(inner) => inner.collect_fields(of_key, found),
+            Self::Not(inner) | Self::OneOf(_, inner) => inner.collect_fields(of_key, found),
             Self::Has(part) | Self::Matches(part, _) | Self::Compared(part, ..) => {
                 if let Part::Json { is_of_key, path, text } = part
                     && *is_of_key == of_key
@@ -503,7 +510,7 @@ impl Expression {
     fn reads_data(&self) -> bool {
         match self {
             Self::Any(all) | Self::All(all) => all.iter().any(Self::reads_data),
-            Self::Not(inner) => inner.reads_data(),
+            Self::Not(inner) | Self::OneOf(_, inner) => inner.reads_data(),
             Self::Has(part) | Self::Matches(part, _) | Self::Compared(part, ..) => {
                 matches!(part, Part::Key | Part::Value | Part::Json { .. })
             }
@@ -513,7 +520,7 @@ impl Expression {
     fn has_times(&self) -> bool {
         match self {
             Self::Any(all) | Self::All(all) => all.iter().any(Self::has_times),
-            Self::Not(inner) => inner.has_times(),
+            Self::Not(inner) | Self::OneOf(_, inner) => inner.has_times(),
             Self::Compared(_, _, Literal::Text(text)) => {
                 let is_duration = Number::parse(text.trim_end_matches(['h', 'm', 's'])).is_some()
                     && text.ends_with(char::is_alphabetic);
@@ -553,6 +560,9 @@ impl Expression {
                 }))
             }
             Self::Compared(part, operator, wanted) => subject.compare(part, *operator, wanted),
+            Self::OneOf(set, comparisons) => {
+                set.contains(subject).map_or_else(|| comparisons.is_true(subject), Ok)
+            }
         }
     }
 }

@@ -3,6 +3,7 @@
 use std::iter::Peekable;
 use std::vec::IntoIter;
 
+use super::literal_set::LiteralSet;
 use super::{Expression, InvalidCondition, Literal, Number, Operator, Part, RegexOptions};
 use crate::path_pattern::PathPattern;
 
@@ -187,11 +188,20 @@ impl Parser {
             }
         }
 
-        let equals = |item: &[Option<Literal>]| match item {
-            [Some(value)] => Ok(Expression::Compared(part.clone(), Operator::Equal, value.clone())),
+        let only = |item: &[Option<Literal>]| match item {
+            [Some(value)] => Ok(value.clone()),
             _ => Err(wrong()),
         };
-        items.split(Option::is_none).map(equals).collect::<Result<_, _>>().map(Expression::Any)
+        let literals =
+            items.split(Option::is_none).map(only).collect::<Result<Vec<Literal>, String>>()?;
+
+        let set = LiteralSet::new(part, &literals);
+        let equals = |value: Literal| Expression::Compared(part.clone(), Operator::Equal, value);
+        let comparisons = Expression::Any(literals.into_iter().map(equals).collect());
+        Ok(match set {
+            Some(set) => Expression::OneOf(Box::new(set), Box::new(comparisons)),
+            None => comparisons,
+        })
     }
 
     fn compared(&mut self, part: Part) -> Result<Expression, String> {

@@ -96,6 +96,8 @@ fn decide(
             result
         }
         Expression::Not(inner) => decide(inner, selection, test).map(|holds| !holds),
+        // A caller may know the result for `null`, but not for the other literals.
+        Expression::OneOf(_, comparisons) => decide(comparisons, selection, test),
         Expression::Has(part) | Expression::Matches(part, _) | Expression::Compared(part, ..) => {
             test(Comparison { expression, part, selection })
         }

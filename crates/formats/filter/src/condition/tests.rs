@@ -173,3 +173,69 @@ fn a_part_of_a_date_needs_types_but_an_id_does_not() {
     assert!(["2026-02", "01/02/2026", r#""paid":"2026-01-01T12"#].into_iter().all(may_be_time));
     assert!(!["90210", "123e4567-1234-12d3", "order-1-2"].into_iter().any(may_be_time));
 }
+
+#[test]
+fn a_list_has_the_result_of_its_equality_comparisons() {
+    let literals = r#"7 7.0 +7 70e-1 '7' '007' 17 '17' 0 -0.0 0.1 9007199254740992
+        9007199254740993 9007199254740992.0 18446744073709551615 18446744073709551614 125.94
+        null 'null' '' true 'a"b\c' é 1s '[7]' 12-3 2026-01-01 2026-01-01T00:00:00Z"#;
+    let fields = r#"7 7.00 "007" "\u00207" 0 -0.0 0.1 9007199254740993 9007199254740992.0
+        18446744073709551615 null "null" "" true "a\"b\\c" "\u00e9" "1.0s" [7] [] [{},null,7]
+        "2026-01-01T01:00:00+01:00" {"seconds":1767225600,"nanos":0} {"value":7}"#;
+    let mut values: Vec<String> =
+        fields.split_whitespace().map(|field| format!(r#"{{"a":{field}}}"#)).collect();
+    values.push("{}".to_owned());
+    for (of, field) in [
+        (
+            r#""name":"org.apache.kafka.connect.data.Decimal","parameters":{"scale":"2"}"#,
+            "\"MTI=\"",
+        ),
+        (r#""name":"io.debezium.time.Date""#, "20454"),
+        (r#""type":"struct""#, r#"{"value":7}"#),
+    ] {
+        let schema = format!(r#"{{"type":"struct","fields":[{{"field":"a",{of}}}]}}"#);
+        values.push(format!(r#"{{"schema":{schema},"payload":{{"a":{field}}}}}"#));
+    }
+
+    let parse = |text: String| Condition::parse(&text, false).expect(&text);
+    for part in [".a", ".a[]", "key", "offset"] {
+        for literal in literals.split_whitespace() {
+            let list = parse(format!("{part} in (x, {literal}, 5)"));
+            let negated = parse(format!("{part} not in (x, {literal}, 5)"));
+            let chain = parse(format!("{part} = x or {part} = {literal} or {part} = 5"));
+            for value in &values {
+                let expected = decide(&chain, Some("007"), value);
+                let case = format!("{part} of {value} with {literal}");
+                assert_eq!(decide(&list, Some("007"), value), expected, "{case}");
+                assert_eq!(decide(&negated, Some("007"), value), expected.map(|it| !it), "{case}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_list_reads_its_operand_once() {
+    let list: Vec<String> = (0..1000).map(|number: u32| number.to_string()).collect();
+    let condition = format!("header.id in ({})", list.join(","));
+    let condition = Condition::parse(&condition, false).expect("valid");
+
+    for (id, is_listed) in [("999", true), ("1000", false)] {
+        let reads = std::cell::Cell::new(0);
+        let header = |_: &[u8]| {
+            reads.set(reads.get() + 1);
+            Some(id.as_bytes())
+        };
+        let record = RecordView {
+            topic: "orders",
+            partition: 0,
+            offset: 0,
+            timestamp: 0,
+            key: None,
+            value: Content::Nothing,
+            types: [&TypeTree::Unknown; 2],
+            header: &header,
+        };
+        assert_eq!(condition.holds(&record), Ok(is_listed));
+        assert_eq!(reads.get(), 1);
+    }
+}
