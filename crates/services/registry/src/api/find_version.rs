@@ -19,7 +19,7 @@ use crate::subject::Subject;
 use keld_http::access::AclOperation;
 use keld_schemas::{Format, Schema, TagChange};
 use serde_json::Value;
-use std::cell::LazyCell;
+use std::cell::{LazyCell, OnceCell};
 use std::collections::BTreeSet;
 
 /// A schema version of a subject, paired with its version number.
@@ -68,22 +68,64 @@ pub(super) struct ParsedRequest {
     resolved: Resolved,
 }
 
-impl SchemaRequest {
-    /// Returns the first of `versions` whose metadata and rules match `contract`.
-    pub(super) fn select<'a>(
+/// Finds the versions that have the schema of a request. Those with identical text come first, and
+/// newer versions before older ones.
+pub(super) struct VersionSearch<'v, F> {
+    /// The versions in that order, each with whether it has the schema, once that is known.
+    candidates: Vec<(NumberedVersion<'v>, OnceCell<bool>)>,
+    /// Tests a version with another text, which it may have to parse.
+    is_equivalent: F,
+}
+
+impl<'v, F: Fn(&Content) -> bool> VersionSearch<'v, F> {
+    fn new(sent: &Content, versions: Vec<NumberedVersion<'v>>, is_equivalent: F) -> Self {
+        let mut candidates = Vec::new();
+        let mut others = Vec::new();
+        for (number, version) in versions.into_iter().rev() {
+            let stored = &version.content;
+            if stored.format != sent.format {
+                continue;
+            }
+            if stored.text == sent.text && stored.references == sent.references {
+                candidates.push(((number, version), OnceCell::from(true)));
+            } else {
+                others.push(((number, version), OnceCell::new()));
+            }
+        }
+
+        candidates.append(&mut others);
+        Self { candidates, is_equivalent }
+    }
+
+    /// Returns the first version that `is_wanted` and has the schema. No later one is parsed.
+    pub(super) fn first(
         &self,
-        versions: &[NumberedVersion<'a>],
+        is_wanted: impl Fn(NumberedVersion<'v>) -> bool,
+    ) -> Option<NumberedVersion<'v>> {
+        for (version, has_schema) in &self.candidates {
+            if is_wanted(*version)
+                && *has_schema.get_or_init(|| (self.is_equivalent)(&version.1.content))
+            {
+                return Some(*version);
+            }
+        }
+        None
+    }
+}
+
+impl SchemaRequest {
+    /// Whether the metadata and rules of a version match `contract`.
+    pub(super) fn has_contract(
+        &self,
+        (number, version): NumberedVersion<'_>,
         contract: &Contract,
-    ) -> Option<NumberedVersion<'a>> {
-        let wanted = contract.comparable();
-        versions.iter().copied().find(|(number, version)| {
-            let stored = Contract::of(&version.content);
-            let has_number = |sent: &String| {
-                stored.version().map_or_else(|| *sent == number.to_string(), |own| own == sent)
-            };
-            stored.comparable() == wanted
-                && self.sent_version_property.as_ref().is_none_or(has_number)
-        })
+    ) -> bool {
+        let stored = Contract::of(&version.content);
+        let has_number = |sent: &String| {
+            stored.version().map_or_else(|| *sent == number.to_string(), |own| own == sent)
+        };
+        stored.comparable() == contract.comparable()
+            && self.sent_version_property.as_ref().is_none_or(has_number)
     }
 }
 
@@ -168,22 +210,19 @@ impl RequestContext<'_> {
         Ok(ParsedRequest { schema, content, is_normalized, resolved })
     }
 
-    /// Returns those `versions` whose schema is equivalent to the request's. Versions with
-    /// identical text come first, and newer versions before older ones.
+    /// Starts a search for those `versions` whose schema is equivalent to the request's.
     pub(super) fn versions_with_schema<'v>(
         &self,
         parsed: &ParsedRequest,
         subject: &Subject,
-        versions: &[NumberedVersion<'v>],
-    ) -> Vec<NumberedVersion<'v>> {
+        versions: Vec<NumberedVersion<'v>>,
+    ) -> VersionSearch<'v, impl Fn(&Content) -> bool> {
         let sent = &parsed.content;
-        let normalized = LazyCell::new(|| parsed.schema.normalized());
-        let key = LazyCell::new(|| parsed.schema.equivalence_key());
+        let normalized = LazyCell::new(move || parsed.schema.normalized());
+        let key = LazyCell::new(move || parsed.schema.equivalence_key());
         let references: BTreeSet<&Reference> = sent.references.iter().collect();
         let is_avro = sent.format == Format::Avro;
-        let is_exact =
-            |stored: &Content| stored.text == sent.text && stored.references == sent.references;
-        let is_equivalent = |stored: &Content| {
+        let is_equivalent = move |stored: &Content| {
             let has_references = stored.references.iter().collect::<BTreeSet<_>>() == references;
             let may_be_respelled = has_references && parsed.is_normalized
                 || is_avro && (has_references || references.is_empty());
@@ -193,12 +232,7 @@ impl RequestContext<'_> {
                         .parse_stored(stored, subject.context())
                         .is_ok_and(|stored| stored.equivalence_key() == *key)
         };
-        let mut found: Vec<_> = versions.iter().rev().copied().collect();
-        found.retain(|(_, Version { content, .. })| {
-            content.format == sent.format && (is_exact(content) || is_equivalent(content))
-        });
-        found.sort_by_key(|(_, version)| !is_exact(&version.content));
-        found
+        VersionSearch::new(sent, versions, is_equivalent)
     }
 
     /// `POST /subjects/{subject}`: finds the version that has the request's schema.
@@ -207,17 +241,16 @@ impl RequestContext<'_> {
         let (subject, versions) = self.find(subject, self.flag("deleted"))?;
         let config = EffectiveConfig::of(self.state, &subject);
         let parsed = self.parse_request(&request, &subject, &config, false)?;
-        let same = self.versions_with_schema(&parsed, &subject, &self.visible(versions));
+        let same = self.versions_with_schema(&parsed, &subject, self.visible(versions));
         // Metadata and rules that the request lacks match any, if no version lacks them too.
         let partly = || {
-            same.iter().find_map(|one| {
+            same.first(|one| {
                 let completed = request.contract.clone().or(Contract::of(&one.1.content));
-                request
-                    .select(&[*one], &completed)
-                    .or_else(|| request.select(&[*one], &config.with_defaults(completed)))
+                request.has_contract(one, &completed)
+                    || request.has_contract(one, &config.with_defaults(completed))
             })
         };
-        let found = request.select(&same, &request.contract).or_else(partly);
+        let found = same.first(|one| request.has_contract(one, &request.contract)).or_else(partly);
         let message = || format!("Schema not found in subject '{subject}'");
         let (number, version) =
             found.ok_or_else(|| RegistryError::new(RegistryErrorKind::NoSchema, message()))?;
@@ -230,4 +263,39 @@ fn invalid(format: Format, error: &keld_schemas::SchemaError) -> RegistryError {
         RegistryErrorKind::InvalidSchema,
         format!("Invalid schema of type {format}: {error}"),
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::cell::RefCell;
+
+    fn content(text: &str) -> Content {
+        Content {
+            format: Format::Avro,
+            text: text.to_owned(),
+            references: Vec::new(),
+            metadata: None,
+            rule_set: None,
+        }
+    }
+
+    #[test]
+    fn a_version_is_parsed_at_most_once_and_only_if_no_better_one_matches() {
+        let stored = ["same 1", "sent", "same 3", "other 4"].map(|it| Version::new(1, content(it)));
+        let versions: Vec<NumberedVersion<'_>> = (1..).zip(&stored).collect();
+        let parsed = RefCell::new(Vec::<String>::new());
+        let search = VersionSearch::new(&content("sent"), versions, |other: &Content| {
+            parsed.borrow_mut().push(other.text.clone());
+            other.text.starts_with("same")
+        });
+        let first_of = |numbers: &[i32]| search.first(|it| numbers.contains(&it.0)).map(|it| it.0);
+
+        assert_eq!(first_of(&[1, 2, 3, 4]), Some(2));
+        assert!(parsed.borrow().is_empty());
+
+        assert_eq!(first_of(&[1, 3, 4]), Some(3));
+        assert_eq!(first_of(&[4]), None);
+        assert_eq!(*parsed.borrow(), ["other 4", "same 3"]);
+    }
 }

@@ -112,9 +112,10 @@ impl RequestContext<'_> {
         let as_sent = config.with_defaults(request.contract.clone());
         let mut contract = config.with_defaults(request.contract.clone().or(inherited));
         // An existing version is returned in any mode, so that producers start while it is read-only.
-        let same = self.versions_with_schema(&parsed, subject, &candidates);
-        if let Some((number, version)) =
-            [&as_sent, &contract].into_iter().find_map(|contract| request.select(&same, contract))
+        let same = self.versions_with_schema(&parsed, subject, candidates);
+        if let Some((number, version)) = [&as_sent, &contract]
+            .into_iter()
+            .find_map(|contract| same.first(|one| request.has_contract(one, contract)))
         {
             return Ok(RequestOutcome::read(self.registered(request, subject, number, version)?));
         }
