@@ -115,6 +115,8 @@ pub struct Record {
     pub is_error: bool,
     /// The fields, in declaration order.
     pub fields: Vec<Field>,
+    /// The positions in `fields`, sorted by the name of their field. Names are unique.
+    by_name: Vec<usize>,
 }
 
 /// A field of an Avro record type.
@@ -286,6 +288,36 @@ impl Kind {
             "string" => Self::String,
             _ => return None,
         })
+    }
+}
+
+impl Record {
+    fn new(is_error: bool, fields: Vec<Field>) -> Self {
+        let mut by_name: Vec<usize> = (0..fields.len()).collect();
+        by_name.sort_unstable_by_key(|position| fields[*position].name.as_str());
+        Self { is_error, fields, by_name }
+    }
+
+    /// The field `name` and its position. The position `likely` is tried first, because values and
+    /// other versions of a schema usually have their fields in the same order.
+    pub fn find_field(&self, name: &str, likely: usize) -> Option<(usize, &Field)> {
+        if let Some(field) = self.fields.get(likely).filter(|field| field.name == name) {
+            return Some((likely, field));
+        }
+
+        let rank = self.by_name.binary_search_by(|it| self.fields[*it].name.as_str().cmp(name));
+        let position = self.by_name[rank.ok()?];
+        Some((position, &self.fields[position]))
+    }
+
+    /// The first of `names` that is not the name of a field.
+    pub fn first_unknown<'a>(&self, names: impl Iterator<Item = &'a String>) -> Option<&'a String> {
+        let mut likely = 0;
+        for name in names {
+            let Some((position, _)) = self.find_field(name, likely) else { return Some(name) };
+            likely = position + 1;
+        }
+        None
     }
 }
 

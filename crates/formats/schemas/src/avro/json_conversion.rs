@@ -115,12 +115,16 @@ fn write(
         Kind::Union(branches) => return write_union(schema, has_numerals, branches, value, out),
         Kind::Record(_, record) => {
             let members = value.as_object().ok_or_else(refused)?;
-            let is_field = |name: &String| record.fields.iter().any(|field| field.name == *name);
-            if let Some(unknown) = members.keys().find(|name| !is_field(name)) {
+            if let Some(unknown) = record.first_unknown(members.keys()) {
                 return Err(SchemaError::new("", format!("unknown field {unknown}")));
             }
-            for field in &record.fields {
-                let written = match members.get(&field.name).or(field.default.as_ref()) {
+            for (position, field) in record.fields.iter().enumerate() {
+                // Input in the order of the schema needs no hash.
+                let given = match members.get_index(position) {
+                    Some((name, value)) if *name == field.name => Some(value),
+                    _ => members.get(&field.name),
+                };
+                let written = match given.or(field.default.as_ref()) {
                     Some(value) => write(schema, has_numerals, field.of, value, out),
                     None => Err(SchemaError::new("", "the field is missing and has no default")),
                 };

@@ -183,7 +183,7 @@ impl Parser {
             }
             _ => {
                 let fields = self.parse_fields(object, scope)?;
-                Kind::Record(named.clone(), Record { is_error: word == "error", fields })
+                Kind::Record(named.clone(), Record::new(word == "error", fields))
             }
         };
         self.types[id.0].kind = kind;

@@ -112,10 +112,9 @@ impl Promoter<'_> {
                     for (index, (field, (_, value))) in
                         written.fields.iter().zip(values).enumerate()
                     {
-                        // Most fields keep their position.
-                        let mut named = read.fields.get(index).into_iter().chain(&read.fields);
-                        let target = named
-                            .find(|it| it.name == field.name)
+                        let target = read
+                            .find_field(&field.name, index)
+                            .map(|(_, it)| it)
                             .or_else(|| read.fields.iter().find(|it| is_alias(field, it)));
                         if let Some(target) = target {
                             self.visit(field.of, target.of, value)

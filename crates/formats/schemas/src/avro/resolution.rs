@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use serde_json::Value;
 
 use super::decode::{typed_bytes, typed_integer};
-use super::{AvroSchema, Field, Kind, Named, TypeId};
+use super::{AvroSchema, Field, Kind, Named, Record, TypeId};
 use crate::json::Json;
 use crate::{Entries, NodeMut, Segment, TypeTree, TypedValue};
 
@@ -166,7 +166,7 @@ impl<'a> Resolution<'a> {
                     TypedValue::Record(fields),
                 ) if is_same_record(one, other) => {
                     for (index, field) in read.fields.iter().enumerate() {
-                        self.supply(index, field, &written.fields, fields, path);
+                        self.supply(index, field, written, fields, path);
                     }
                 }
                 _ => continue,
@@ -180,20 +180,17 @@ impl<'a> Resolution<'a> {
         &mut self,
         index: usize,
         field: &'a Field,
-        written: &[Field],
+        written: &Record,
         fields: &mut Entries<'a>,
         parent: LazyPath<'_>,
     ) -> Option<()> {
         let path = || [parent(), vec![Segment::Field(field.name.clone())]].concat();
-        // Most fields keep their position.
-        let pairs = || written.iter().enumerate();
-        if let Some((index, source)) =
-            pairs().nth(index).into_iter().chain(pairs()).find(|(_, it)| it.name == field.name)
-        {
+        if let Some((index, source)) = written.find_field(&field.name, index) {
             self.complete(source.of, field.of, &mut fields.get_mut(index)?.1, &path);
             return Some(());
         }
 
+        let pairs = || written.fields.iter().enumerate();
         let alias = (self.wanted)(field).then(|| pairs().find(|(_, it)| is_alias(it, field)))?;
         let mut budget = DEFAULT_VALUES_MAX;
         let mut value = match alias {

@@ -200,3 +200,25 @@ fn a_decimal_is_written_from_a_number_or_from_its_bytes() {
         assert!(write(value).unwrap_err().reason.contains("does not fit decimal(9, 2)"), "{value}");
     }
 }
+
+#[test]
+fn avro_fields_are_found_in_any_order() {
+    let record = |names: &[&str]| {
+        let field = |name: &&str| format!(r#"{{"name":"{name}","type":"int","default":0}}"#);
+        let fields = names.iter().map(field).collect::<Vec<_>>().join(",");
+        let text = format!(r#"{{"type":"record","name":"R","fields":[{fields}]}}"#);
+        keld_schemas::avro::AvroSchema::parse(&text, &[], true).unwrap()
+    };
+    let writer = record(&["m", "z", "a", "ab"]);
+    let write = |value: &str| writer.write(&Json::parse(value).unwrap());
+
+    assert_eq!(write(r#"{"m":1,"z":2,"a":3,"ab":4}"#).unwrap(), [2, 4, 6, 8]);
+    assert_eq!(write(r#"{"ab":4,"a":3,"z":2,"m":1}"#).unwrap(), [2, 4, 6, 8]);
+    assert_eq!(write(r#"{"z":2,"ab":4}"#).unwrap(), [0, 4, 0, 8]);
+    assert_eq!(write(r#"{"ab":4,"y":1,"b":1}"#).unwrap_err().reason, "unknown field y");
+
+    let reader = record(&["new", "m", "z", "ab", "a"]);
+    let mut value = writer.decode(&[2, 4, 6, 8]).unwrap();
+    reader.resolve(&writer, &mut value);
+    assert_eq!(value.to_json_text(|_| None), r#"{"m":1,"z":2,"a":3,"ab":4,"new":0}"#);
+}

@@ -93,7 +93,7 @@ impl UnitConverter<'_> {
                         .try_for_each(|(key, it)| self.convert(*item, key, it, types.field(key)));
                 }
                 (Kind::Record(_, record), Value::Object(fields))
-                    if fields.keys().all(|key| record.fields.iter().any(|it| it.name == *key)) =>
+                    if record.first_unknown(fields.keys()).is_none() =>
                 {
                     if is_union && !types.has_leaves() {
                         self.check_record(all_branches, *id, fields)

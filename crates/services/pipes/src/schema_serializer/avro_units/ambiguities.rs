@@ -120,7 +120,7 @@ pub(crate) fn has_doubtful_count(schema: &AvroSchema, id: TypeId, value: &Json) 
             (Kind::Map(item), Json::Object(entries)) => entries.values().any(|it| has(*item, it)),
             (Kind::Record(_, record), Json::Object(fields))
                 if schema.branches(&id).len() == 1
-                    || fields.keys().all(|key| record.fields.iter().any(|it| it.name == *key)) =>
+                    || record.first_unknown(fields.keys()).is_none() =>
             {
                 record
                     .fields
