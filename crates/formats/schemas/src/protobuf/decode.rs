@@ -253,8 +253,9 @@ impl<'a> Decoder<'a> {
         }
 
         // Serializers write fields by number, so one pass usually finds them in their final order.
-        let is_ordered = message.oneofs.is_empty()
-            && sent.is_sorted_by_key(|it| it.0)
+        let is_sorted = sent.is_sorted_by_key(|it| it.0);
+        let is_ordered = is_sorted
+            && message.oneofs.is_empty()
             && message.fields.is_sorted_by_key(|it| it.number);
         let mut range = 0..0;
         let mut ranks = Vec::new();
@@ -271,6 +272,11 @@ impl<'a> Decoder<'a> {
 
             range = if is_ordered {
                 sorted_range(&sent, range.start, field)
+            } else if is_sorted && rivals.is_empty() {
+                let start = sent.partition_point(|it| i64::from(it.0) < i64::from(field.number));
+                let found = sorted_range(&sent, start, field);
+                // Unsent fields share the last rank, so that they keep their declared order.
+                if found.is_empty() { sent.len()..sent.len() } else { found }
             } else {
                 first_position(&sent, field, rivals).unwrap_or(sent.len())..sent.len()
             };

@@ -77,10 +77,11 @@ impl ProtobufSchema {
         }
         let fields = value.as_object().ok_or_else(|| mismatch(path, "an object", value))?;
         let mut out = Writer(Vec::with_capacity(fields.len() * FIELD_CAPACITY));
+        let mut cursor = 0;
         for (index, (key, value)) in fields.iter().enumerate() {
             // The input usually has the order of the schema.
             let field = message.fields.get(index).filter(|field| field.name == *key);
-            let field = field.or_else(|| message.field_for_key(key));
+            let field = field.or_else(|| message.field_for_key(key, &mut cursor));
             if matches!(value, Json::Null)
                 && !field.is_some_and(|field| self.holds_null(field, name))
             {

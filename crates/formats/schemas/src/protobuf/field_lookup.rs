@@ -1,4 +1,4 @@
-//! Finds the field of a message that a JSON key is written to.
+//! Finds the field of a message that a JSON key or a field number stands for.
 
 use super::name_resolution::ResolvedType;
 use super::{Field, Label, Message, ProtobufSchema, Value, camel_case};
@@ -20,7 +20,7 @@ impl ProtobufSchema {
     /// Whether the path `parent` leads from the file's first message to a message that declares
     /// the field `key`. A map and a `Struct` take any key, but declare none.
     pub fn has_field(&self, parent: &[PathStep<'_>], key: &str) -> bool {
-        self.message_at(parent).is_some_and(|message| message.field_for_key(key).is_some())
+        self.message_at(parent).is_some_and(|message| message.field_for_key(key, &mut 0).is_some())
     }
 
     fn message_at(&self, path: &[PathStep<'_>]) -> Option<&Message> {
@@ -28,7 +28,7 @@ impl ProtobufSchema {
         let mut steps = path.iter();
         while let Some(step) = steps.next() {
             let PathStep::Key(key) = step else { return None };
-            let field = message.field_for_key(key)?;
+            let field = message.field_for_key(key, &mut 0)?;
 
             // A map and a repeated field take one more step to their values.
             let found = match self.names.map_type(field, &scope) {
@@ -54,9 +54,28 @@ impl ProtobufSchema {
 }
 
 impl Message {
-    /// The field with the name `key`, or else with that JSON name.
-    pub(super) fn field_for_key(&self, key: &str) -> Option<&Field> {
-        let named = self.all_fields().find(|field| field.name == key);
+    /// Finds a field by a unique name or number. The search starts at `cursor`, which is 0 or the
+    /// position that the last search left. Fields in their declared order thus take one pass.
+    pub(super) fn find_field(
+        &self,
+        cursor: &mut usize,
+        is_wanted: impl Fn(&Field) -> bool,
+    ) -> Option<&Field> {
+        let start = *cursor;
+        for position in (start..self.fields.len()).chain(0..start) {
+            let field = self.fields.get(position)?;
+            if is_wanted(field) {
+                *cursor = position;
+                return Some(field);
+            }
+        }
+        self.oneofs.iter().flat_map(|oneof| &oneof.fields).find(|&field| is_wanted(field))
+    }
+
+    /// The field with the name `key`, or else with that JSON name. `cursor` is that of
+    /// [`Self::find_field`].
+    pub(super) fn field_for_key(&self, key: &str, cursor: &mut usize) -> Option<&Field> {
+        let named = self.find_field(cursor, |field| field.name == key);
         named.or_else(|| self.all_fields().find(|field| json_name(field).as_deref() == Some(key)))
     }
 }

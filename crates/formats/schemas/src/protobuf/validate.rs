@@ -55,6 +55,7 @@ fn fields(
         return Err(Malformed);
     }
     let mut required = Vec::new();
+    let mut cursor = 0;
     loop {
         if rest.is_empty() && group.is_none() {
             break;
@@ -65,8 +66,8 @@ fn fields(
             break;
         }
         let known = of.and_then(|of| {
-            let mut fields = of.message.all_fields();
-            Some((of, fields.find(|field| u64::try_from(field.number) == Ok(number))?))
+            let has_number = |field: &Field| u64::try_from(field.number) == Ok(number);
+            Some((of, of.message.find_field(&mut cursor, has_number)?))
         });
         if let Some((of, field)) = known {
             if field.label == Some(Label::Required) {

@@ -222,3 +222,26 @@ fn avro_fields_are_found_in_any_order() {
     reader.resolve(&writer, &mut value);
     assert_eq!(value.to_json_text(|_| None), r#"{"m":1,"z":2,"a":3,"ab":4,"new":0}"#);
 }
+
+#[test]
+fn protobuf_fields_are_found_in_any_order() {
+    let file = r#"syntax = "proto3"; message M { int32 e = 6; repeated int32 b = 2; int32 a = 1;
+        string d = 5; oneof choice { int32 x = 3; int32 y = 4; } }"#;
+    let schema = Schema::parse(Format::Protobuf, file, &[]).unwrap();
+    for value in [
+        r#"{"a":1,"b":[2,3],"y":4,"d":"5","e":6}"#,
+        r#"{"e":6,"d":"5","x":3,"b":[2,3],"a":1}"#,
+        r#"{"d":"5","e":6}"#,
+    ] {
+        let data = schema.write_data(&Json::parse(value).unwrap()).unwrap();
+        assert_eq!(schema.read_data(&data).unwrap().to_text(), value);
+        assert_eq!(schema.check_data(None, &data), Ok(()));
+    }
+
+    // Field 6 is known after field 5, which is declared later, so it cannot be a string.
+    assert!(schema.check_data(None, &[0, 42, 0, 50, 0]).is_err());
+
+    let framed = keld_schemas::Framed::split(&[0, 0, 0, 0, 1, 0, 16, 2], None).unwrap();
+    let with_defaults = framed.to_resolved_json(&schema, None).unwrap();
+    assert_eq!(String::from_utf8_lossy(&with_defaults), r#"{"b":[2],"e":0,"a":0,"d":""}"#);
+}
