@@ -64,6 +64,21 @@ pub struct TimeValue {
     pub nanos: i128,
 }
 
+impl Readable {
+    /// Whether [`NodeMut::remove_wrapper`] and [`NodeMut::make_readable`] may change the text `json`
+    /// with `types`. This does not parse the text, so `true` can be wrong, but `false` cannot.
+    pub fn may_change(self, json: &[u8], types: &TypeTree) -> bool {
+        // Without a leaf, only a wrapper and an untyped timestamp change. The names of their fields
+        // could have escapes for lower-case letters.
+        let has_names = |text: &str| {
+            text.contains("\"payload\"")
+                || (self == Self::Declared && text.contains("\"nanos\""))
+                || (text.contains('\\') && (text.contains("\\u006") || text.contains("\\u007")))
+        };
+        types.has_leaves() || std::str::from_utf8(json).is_ok_and(has_names)
+    }
+}
+
 impl<'a> Node<'a> {
     /// JSON without a schema.
     #[inline]
@@ -447,5 +462,31 @@ mod tests {
             "1970-01-01T00:01:30Z"
         );
         assert_eq!(readable(TypeTree::Unknown, Readable::Declared), "1970-01-01T00:01:30Z");
+    }
+
+    #[test]
+    fn only_text_with_a_leaf_a_wrapper_or_a_timestamp_may_change() {
+        let date = TypeTree::Leaf(Leaf::Count(LogicalType::Date));
+        for (text, types, changed_by) in [
+            (r#"{"id":1.50,"name":"Zo\u00eb\n","seconds":[1]}"#, TypeTree::Unknown, [false, false]),
+            (r#"{"id":1}"#, TypeTree::Plain, [false, false]),
+            (r#"[{"seconds":1,"nanos":0}]"#, TypeTree::Unknown, [true, false]),
+            (r#"{"payload" : 1, "schema" : null}"#, TypeTree::Unknown, [true, true]),
+            (r#"{"schema":null,"\u0070ayload":1}"#, TypeTree::Unknown, [true, true]),
+            (r#"{"schema":null,"pay\u006Coad":1}"#, TypeTree::Plain, [true, true]),
+            ("20454", date, [true, true]),
+        ] {
+            let written: Value = text.parse().expect("JSON");
+            for (scope, expected) in [Readable::Declared, Readable::All].into_iter().zip(changed_by)
+            {
+                let mut value = written.clone();
+                let mut root = NodeMut { value: &mut value, types: &mut types.clone() };
+                root.remove_wrapper();
+                root.make_readable(scope);
+
+                assert_eq!(value != written, expected, "{text} {scope:?}");
+                assert_eq!(scope.may_change(text.as_bytes(), &types), expected, "{text} {scope:?}");
+            }
+        }
     }
 }

@@ -9,7 +9,7 @@ use std::sync::atomic::AtomicU32;
 use bytes::Bytes;
 use keld_client::ConsumerRecord;
 pub(crate) use keld_filter::WRAPPER_START;
-use keld_filter::{EncodedRecords, PathPattern, RegexOptions};
+use keld_filter::{EncodedRecords, PathPattern, RegexOptions, read_json};
 use keld_record::Record;
 use keld_schemas::{NodeMut, Readable, TypeTree};
 use keld_wire::{FetchFilter, Str};
@@ -162,7 +162,11 @@ fn bare(record: &ConsumerRecord) -> Record {
 
 /// Gives JSON `data` with `types` its readable form. Data in which nothing changes keeps its bytes.
 pub(crate) fn make_readable(data: &mut Bytes, types: &TypeTree, scope: Readable) {
-    let Ok(written) = serde_json::from_slice::<serde_json::Value>(data) else { return };
+    if !scope.may_change(data, types) {
+        return;
+    }
+
+    let Ok(written) = read_json(data) else { return };
     let mut root = NodeMut { value: &mut written.clone(), types: &mut types.clone() };
     root.remove_wrapper();
     root.make_readable(scope);
