@@ -10,6 +10,7 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use keld_filter::read_json;
+use keld_schemas::avro::AvroSchema;
 use keld_schemas::change_event::leading_wrapper_parts;
 use keld_schemas::json::{Json, JsonError};
 use keld_schemas::protobuf::PathStep;
@@ -41,6 +42,8 @@ pub struct RegisteredSchema {
     has_decimals: bool,
     /// Whether this is an Avro schema with a date or a time.
     has_times: bool,
+    /// Whether this is an Avro schema that [takes plain JSON](takes_plain_json).
+    is_plain: bool,
     strings: StringInput,
     first_units: FirstUnits,
 }
@@ -52,6 +55,7 @@ impl RegisteredSchema {
             matches!(&*schema, Schema::Avro(avro) if avro.has_leaf(Leaf::is_binary_decimal));
         let has_times =
             matches!(&*schema, Schema::Avro(avro) if avro.has_leaf(|it| it.unit().is_some()));
+        let is_plain = matches!(&*schema, Schema::Avro(avro) if takes_plain_json(avro));
         Self {
             id,
             schema,
@@ -59,6 +63,7 @@ impl RegisteredSchema {
             types: OnceLock::new(),
             has_decimals,
             has_times,
+            is_plain,
             strings: StringInput::Unstated,
             first_units: FirstUnits::default(),
         }
@@ -89,6 +94,22 @@ impl RegisteredSchema {
             Schema::Avro(_) | Schema::Protobuf(_) => self.encode(item, true),
             _ => Err(error),
         })
+    }
+
+    /// Like [`Self::serialize`], for JSON `text` without types that the caller has parsed as `value`.
+    /// The text is parsed again only if it may need a conversion.
+    pub fn serialize_parsed(&self, text: &str, value: &Json) -> Result<Bytes, RecordError> {
+        if let Schema::Avro(schema) = &*self.schema
+            && self.is_plain
+        {
+            let may_convert = self.has_times
+                && (has_nanos(value) || has_doubtful_count(schema, schema.root(), value));
+            if !may_convert && let Ok(data) = self.write(value, None) {
+                return Ok(data);
+            }
+        }
+
+        self.serialize(&Item { value: Payload::Bytes(text.to_owned().into()), ..Item::default() })
     }
 
     /// Whether the schema declares the field `name` in the record at the path `parent`.
@@ -255,6 +276,25 @@ impl RegisteredSchema {
             }
             _ => Some(cell),
         }
+    }
+}
+
+/// Whether [`UnitConverter`] changes and refuses nothing in untyped JSON for `schema`, apart from
+/// times that are not likely counts. Bytes and decimals have several forms, and the branches of a
+/// union can differ in their units.
+fn takes_plain_json(schema: &AvroSchema) -> bool {
+    let has_other_than_times = schema.has_leaf(|it| it.unit().is_none());
+    let may_be_ambiguous = schema.has_logical_types() && schema.has_alternatives();
+    !has_other_than_times && !may_be_ambiguous
+}
+
+/// Whether `value` may have a timestamp with the fields `seconds` and `nanos`. The JSON parser's depth
+/// limit bounds the recursion.
+fn has_nanos(value: &Json) -> bool {
+    match value {
+        Json::Array(items) => items.iter().any(has_nanos),
+        Json::Object(fields) => fields.iter().any(|(name, it)| name == "nanos" || has_nanos(it)),
+        _ => false,
     }
 }
 

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use keld_client::{AbsentFields, Client, ConsumerRecord, SchemaFault, SchemaLookupError};
 use keld_config::decode_text;
 use keld_connect::RecordTypes;
-use keld_pipes::{Item, Payload, RecordError, RegisteredSchema, StringInput};
+use keld_pipes::{RecordError, RegisteredSchema, StringInput};
 pub use keld_schemas::SchemalessFormat;
 use keld_schemas::json::Json;
 use keld_schemas::{DecodeOptions, Framed, Readable, Schema, SchemaId, TypeTree};
@@ -325,11 +325,7 @@ impl Schemas {
                 let new = || {
                     RegisteredSchema::new(id, Arc::clone(&schema)).with_strings(format.strings())
                 };
-                let value = Payload::Bytes(text.to_string().into());
-                let written = self
-                    .writer
-                    .get_or_insert_with(new)
-                    .serialize(&Item { value, ..Item::default() });
+                let written = self.writer.get_or_insert_with(new).serialize_parsed(&text, &json);
                 return written.map_err(|error| match error {
                     RecordError::Schema { reason, .. } => refused(reason),
                     other => refused(other.to_string()),

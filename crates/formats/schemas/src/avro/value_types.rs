@@ -170,6 +170,14 @@ impl AvroSchema {
         })
     }
 
+    /// Whether a union has several branches besides `null`.
+    pub fn has_alternatives(&self) -> bool {
+        self.types.iter().any(|it| {
+            let Kind::Union(branches) = &it.kind else { return false };
+            branches.iter().filter(|id| !self.is_null(**id)).count() > 1
+        })
+    }
+
     /// The declared types.
     pub fn types(&self) -> &TypeTree {
         self.declared_types.get_or_init(|| Expansion::new(self).types(self.root, 0))

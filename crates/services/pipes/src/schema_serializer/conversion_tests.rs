@@ -421,3 +421,37 @@ fn a_duration_outside_a_day_is_not_a_time_of_day() {
         assert_eq!(written(&decoded(&from, count.into()), &to).ok(), expected.map(Value::from));
     }
 }
+
+#[test]
+fn parsed_json_is_serialized_like_its_text() {
+    let date = json!({ "type": "int", "logicalType": "date" });
+    let time = json!({ "type": "long", "logicalType": "timestamp-millis" });
+    let schemas = [
+        (avro(&json!(["null", "long", "double", "string"])), true),
+        (timestamp("millis"), true),
+        (avro(&json!(["null", { "type": "map", "values": time }])), true),
+        (avro(&json!([date, time])), false),
+        (avro(&json!("bytes")), false),
+        (decimal(2), false),
+    ];
+    let values = r#"null 0 20000 1767225600000 1767225600000000 9007199254740993 1.50 1E3 "MTI="
+        "19.99" "\u00e9\n" "2026-01-01T00:00:00Z" {"long":7} {"seconds":1767225600,"nanos":0}
+        {"map":{"seconds":1767225600,"nanos":0}} 1,"a":2 1,"b":2"#;
+
+    for (schema, is_plain) in schemas {
+        for strings in [StringInput::Readable, StringInput::Printed, StringInput::Unstated] {
+            let writer = RegisteredSchema::new(1, Arc::clone(&schema)).with_strings(strings);
+            assert_eq!(writer.is_plain, is_plain);
+            for a in values.split_whitespace() {
+                let text = format!(r#"{{"a":{a}}}"#);
+                let item = Item { value: Payload::Bytes(text.clone().into()), ..Item::default() };
+                let value = Json::parse(&text).expect("JSON");
+                assert_eq!(
+                    writer.serialize_parsed(&text, &value),
+                    writer.serialize(&item),
+                    "{text}"
+                );
+            }
+        }
+    }
+}
