@@ -13,6 +13,7 @@ mod openapi;
 mod password_revocation;
 mod produce_throttles;
 mod producer;
+mod producer_pool;
 mod proxy;
 mod request;
 mod routes;

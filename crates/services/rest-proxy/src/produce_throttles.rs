@@ -1,7 +1,7 @@
 //! Applies produce quotas across HTTP requests.
 //!
-//! A broker enforces a quota by not reading the connection for a while, but each HTTP request has
-//! connections of its own. So the next request of the same user waits instead.
+//! A broker enforces a quota by not reading the connection for a while, but no HTTP request reuses
+//! a throttled connection. So the next request of the same user waits instead.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -15,15 +15,18 @@ use crate::dry_run::is_validate_only;
 use crate::error::{RestError, Result};
 use crate::password_revocation::require_unrevoked;
 use crate::produce_throttles::ProduceThrottles;
+use crate::producer_pool::ProducerPool;
 use crate::request::Request;
 use crate::routes::Route;
 use crate::schemas::SchemaCaches;
 use crate::v2::consumers::Consumers;
 
-/// The state of one node's REST proxy: its consumer instances, schema caches and throttles.
+/// The state of one node's REST proxy: its consumer instances, producers, schema caches and
+/// throttles.
 #[derive(Debug, Default)]
 pub struct RestProxy {
     consumers: Consumers,
+    producers: Arc<ProducerPool>,
     schemas: SchemaCaches,
     throttles: Arc<ProduceThrottles>,
 }
@@ -36,7 +39,7 @@ pub struct Caller {
     /// The authenticated caller. A consumer instance belongs to the caller who created it.
     pub identity: Identity,
     /// An identifier of the credentials with which the REST request was sent. Requests with the
-    /// same identifier share a schema cache.
+    /// same identifier share a schema cache and idle producers.
     pub session: String,
     /// The ID of the cluster that `client` connects to.
     pub cluster_id: String,
@@ -58,6 +61,8 @@ impl RestProxy {
             query: form_urlencoded::parse(query.as_bytes()).into_owned().collect(),
             schemas: self.schemas.for_session(&caller.session, &caller.identity, &caller.client),
             throttles: self.throttles(),
+            producers: Arc::clone(&self.producers),
+            session: caller.session,
             client: caller.client,
             identity: caller.identity,
             cluster_id: caller.cluster_id,
@@ -91,9 +96,10 @@ impl RestProxy {
     }
 
     /// Closes the consumer instances that are idle or whose password has been changed or deleted,
-    /// so that their groups rebalance. Call it periodically.
+    /// so that their groups rebalance. Also closes idle producers. Call it periodically.
     pub fn close_ended_consumers(&self, env: &Env) {
         self.consumers.close_ended(env, |_| true);
+        self.producers.close_idle(env.clock.monotonic());
     }
 }
 

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::error::{RestError, Result};
 use crate::json::Object;
 use crate::produce_throttles::ProduceThrottles;
+use crate::producer_pool::ProducerPool;
 use crate::schemas::SchemaCache;
 
 /// An HTTP request to the REST proxy, with a Kafka client that authenticates as the requesting
@@ -20,6 +21,8 @@ use crate::schemas::SchemaCache;
 pub(crate) struct Request {
     pub(crate) client: Client,
     pub(crate) identity: Identity,
+    /// Identifies the caller's credentials and address.
+    pub(crate) session: String,
     pub(crate) cluster_id: String,
     /// The scheme and host that the client used, for links in responses.
     pub(crate) base_url: String,
@@ -32,6 +35,7 @@ pub(crate) struct Request {
     /// routes that support dry runs.
     pub(crate) validate_only: bool,
     pub(crate) schemas: Arc<SchemaCache>,
+    pub(crate) producers: Arc<ProducerPool>,
     pub(crate) throttles: Arc<ProduceThrottles>,
 }
 

@@ -175,7 +175,8 @@ pub(crate) async fn records(request: &Request) -> Result<Response> {
             _ => Ok(record),
         });
     }
-    let offsets = send(request, records).await?.into_iter().map(RecordResult::from).collect();
+    let offsets =
+        send(request, &topic, records).await?.into_iter().map(RecordResult::from).collect();
     ok(ProduceResponse {
         offsets,
         key_schema_id: keys.schema_id(),

@@ -158,7 +158,7 @@ async fn produce<'a>(
         encoded.push(record);
         summaries.push(summary);
     }
-    let outcomes = producer::send(request, encoded).await?.into_iter().zip(summaries);
+    let outcomes = producer::send(request, &topic, encoded).await?.into_iter().zip(summaries);
     let outcomes = outcomes.map(|(outcome, [key, value])| {
         outcome.map(|written| Produced {
             cluster_id: &request.cluster_id,

@@ -20,6 +20,35 @@ fn the_proxy_follows_confluents_api() {
     commits_cover_only_returned_records(&proxy);
     v3_administers_topics(&proxy);
     body_errors_name_their_cause(&proxy);
+    requests_reuse_a_producer_until_their_topic_changes(&proxy);
+}
+
+fn requests_reuse_a_producer_until_their_topic_changes(proxy: &Proxy) {
+    const REQUESTS: i64 = 40;
+    let produce = |record: Value| {
+        let body = json!({ "records": [record] });
+        let written = proxy.json("POST /topics/single", &body, 200)["offsets"][0].take();
+        (written["partition"].as_i64(), written["offset"].as_i64())
+    };
+
+    proxy.keld("topic create single -p 1", "");
+    for offset in 0..REQUESTS {
+        assert_eq!(produce(json!({ "value": offset })), (Some(0), Some(offset)));
+    }
+    let server = proxy.node.bootstrap();
+    let describe = "describe-producers --topic single --partition 0";
+    let table =
+        proxy.keld(&format!("kafka-transactions --bootstrap-server {server} {describe}"), "");
+    // The table has a header, and a producer that is idle for too long is replaced.
+    assert!((2..10).contains(&table.lines().count()), "{table}");
+
+    proxy.keld("topic delete single", "");
+    proxy.keld("topic create single -p 3", "");
+    assert_eq!(produce(json!({ "value": 0, "partition": 2 })), (Some(2), Some(0)));
+
+    // Each request chooses a partition for its records without a key.
+    let partitions: Vec<_> = (0..REQUESTS).map(|_| produce(json!({ "value": 0 })).0).collect();
+    assert!(partitions.iter().any(|it| *it != partitions[0]), "{partitions:?}");
 }
 
 fn rejected_v2_requests_write_nothing(proxy: &Proxy) {
