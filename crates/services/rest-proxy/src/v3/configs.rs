@@ -11,10 +11,13 @@ use keld_types::{ErrorCode, TopicName};
 use serde::{Deserialize, Serialize};
 
 use super::cluster;
-use super::response_envelope::{Location, Resource};
+use super::response_envelope::{CollectionWriter, Location, Resource};
 use crate::error::{RestError, Result};
 use crate::json::Scalar;
 use crate::request::{Request, no_content, ok};
+
+/// The number of topics whose decoded configs are in memory together while all are listed.
+const DESCRIBED_TOPICS_MAX: usize = 200;
 
 /// The resource that a set of configs belongs to, such as a topic or a broker. It serializes as the
 /// field that identifies the resource in a response.
@@ -258,17 +261,23 @@ pub(crate) async fn list_for_all_brokers(request: &Request) -> Result<Response> 
 pub(crate) async fn list_for_all_topics(request: &Request) -> Result<Response> {
     let admin = request.admin();
     let topics = admin.list_topics(true).await?.into_iter();
-    let resources: Vec<_> =
+    let mut resources: Vec<_> =
         topics.map(|topic| Owner::Topic(topic.name.to_string()).config_resource()).collect();
-    let mut configs = Vec::new();
-    for (resource, result) in admin.describe_configs(&resources, true, false).await? {
-        // The topic was deleted after it was listed.
-        if result.as_ref().is_err_and(|error| error.code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) {
-            continue;
+    resources.sort_unstable();
+
+    let location = Location::cluster(request).path("topics/-/configs");
+    let mut configs = CollectionWriter::new(location, "KafkaTopicConfig");
+    for chunk in resources.chunks(DESCRIBED_TOPICS_MAX) {
+        for (resource, result) in admin.describe_configs(chunk, true, false).await? {
+            let entries = match result {
+                Ok(entries) => entries,
+                // The topic was deleted after it was listed.
+                Err(error) if error.code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => continue,
+                Err(error) => return Err(RestError::from(error).at(&resource.name)),
+            };
+            let owner = Owner::Topic(resource.name);
+            configs.extend(entries.into_iter().map(|entry| owner.resource(request, entry)));
         }
-        let entries = result.map_err(|error| RestError::from(error).at(&resource.name))?;
-        let owner = Owner::Topic(resource.name);
-        configs.extend(entries.into_iter().map(|entry| owner.resource(request, entry)));
     }
-    ok(Location::cluster(request).path("topics/-/configs").list("KafkaTopicConfig", configs))
+    Ok(configs.finish())
 }

@@ -1,7 +1,12 @@
 //! The envelope of v3 responses: `kind`, `metadata`, and links to related resources.
 
+use std::convert::Infallible;
 use std::fmt::Display;
 
+use axum::body::Body;
+use axum::http::{HeaderValue, header};
+use axum::response::{IntoResponse, Response};
+use futures_util::stream;
 use keld_types::{TopicName, TopicPartition, percent_encode};
 use serde::Serialize;
 
@@ -47,6 +52,12 @@ struct CollectionMetadata {
     #[serde(rename = "self")]
     url: String,
     next: Option<String>,
+}
+
+/// A [`Collection`] that is serialized in parts, so that its resources are never all in memory.
+pub(super) struct CollectionWriter {
+    /// The JSON text before the first resource, and then that of each nonempty group of them.
+    parts: Vec<Vec<u8>>,
 }
 
 /// A hyperlink to a related resource in a v3 REST API response.
@@ -120,5 +131,76 @@ impl<'a> Location<'a> {
     ) -> Collection<'a, T> {
         let metadata = CollectionMetadata { url: self.url, next: None };
         Collection { kind: format!("{kind}List"), metadata, data: data.into_iter().collect() }
+    }
+}
+
+impl CollectionWriter {
+    /// The JSON text after the last resource, because `data` is the last field.
+    const END: &[u8] = b"]}";
+
+    /// Starts the response that [`Location::list`] builds at once.
+    pub(super) fn new(location: Location<'_>, kind: &str) -> Self {
+        let empty = location.list::<()>(kind, []);
+        let mut head = serde_json::to_vec(&empty).expect("strings always serialize");
+        head.truncate(head.len() - Self::END.len());
+        Self { parts: vec![head] }
+    }
+
+    pub(super) fn extend<'a, T: Serialize>(
+        &mut self,
+        resources: impl IntoIterator<Item = Resource<'a, T>>,
+    ) {
+        let mut part = Vec::new();
+        for resource in resources {
+            if self.parts.len() > 1 || !part.is_empty() {
+                part.push(b',');
+            }
+            serde_json::to_writer(&mut part, &resource).expect("a resource has only string keys");
+        }
+        if !part.is_empty() {
+            part.shrink_to_fit();
+            self.parts.push(part);
+        }
+    }
+
+    /// Builds a 200 OK response, which frees each part once that is sent.
+    pub(super) fn finish(mut self) -> Response {
+        self.parts.push(Self::END.to_vec());
+        let length: usize = self.parts.iter().map(Vec::len).sum();
+        let headers = [
+            (header::CONTENT_TYPE, HeaderValue::from_static("application/json")),
+            (header::CONTENT_LENGTH, HeaderValue::from(length)),
+        ];
+        let parts = self.parts.into_iter().map(Ok::<Vec<u8>, Infallible>);
+        (headers, Body::from_stream(stream::iter(parts))).into_response()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt as _;
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_list_in_parts_equals_the_whole_list() {
+        let url = "http://host/]}".to_owned();
+        let location = Location { cluster_id: "c", url, resource_name: None };
+        let resource = |name: &str| location.path(name).resource("Thing", json!({ "name": name }));
+
+        for groups in [vec![], vec![vec![]], vec![vec![], vec!["a"], vec![], vec!["\"]}", "c"]]] {
+            let mut writer = CollectionWriter::new(location.clone(), "Thing");
+            for names in &groups {
+                writer.extend(names.iter().copied().map(resource));
+            }
+            let (head, body) = writer.finish().into_parts();
+            let body = axum::body::to_bytes(body, usize::MAX).now_or_never().unwrap().unwrap();
+
+            let all = groups.iter().flatten().copied().map(resource);
+            let whole = serde_json::to_vec(&location.clone().list("Thing", all)).unwrap();
+            assert_eq!(body.to_vec(), whole);
+            assert_eq!(head.headers[header::CONTENT_LENGTH], whole.len().to_string().as_str());
+        }
     }
 }
