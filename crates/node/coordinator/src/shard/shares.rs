@@ -112,7 +112,7 @@ impl GroupShard {
             }
             None => report(self.share_context(&id, &ShareGroup::default(), &*cluster, now))?,
         };
-        let Outcome { epoch, assigned, records, settled, initialize } = outcome;
+        let Outcome { epoch, interval_ms, assigned, records, settled, initialize } = outcome;
         self.out.records.extend(records);
         if let Some(group) = self.share.get_mut(&id) {
             group.protocol.settled = settled;
@@ -126,7 +126,7 @@ impl GroupShard {
         let session = milliseconds(settings.session_timeout_ms);
         self.schedule(TimerKey::Share(id, MemberId::new(&*request.member_id)), session, now);
         response.member_epoch = epoch;
-        response.heartbeat_interval_ms = settings.heartbeat_interval_ms;
+        response.heartbeat_interval_ms = interval_ms;
         response.assignment = assigned.map(|assigned| {
             let topics = assigned.into_iter().map(|(topic, partitions)| TopicPartitions {
                 topic_id: topic.uuid(),

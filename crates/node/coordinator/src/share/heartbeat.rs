@@ -19,12 +19,18 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Maximum length of a client-generated member ID: a hyphenated UUID.
 const MEMBER_ID_LENGTH_MAX: usize = 36;
 
+/// The shortest heartbeat interval of a member that waits for its partitions. It is long enough
+/// for the share coordinator to commit their state, so one more heartbeat usually suffices.
+const WAITING_INTERVAL_MS_MIN: i32 = 50;
+
 /// The result of a share group member's heartbeat: its new epoch and assignment, and the log
 /// records to append.
 #[derive(Debug)]
 pub(crate) struct Outcome {
     /// The member's new epoch.
     pub(crate) epoch: i32,
+    /// The time until the member's next heartbeat.
+    pub(crate) interval_ms: i32,
     /// The partitions assigned to the member, or `None` if the heartbeat response need not include
     /// them.
     pub(crate) assigned: Option<Assignment>,
@@ -96,6 +102,7 @@ impl GroupContext<'_> {
         if is_idle && current.epoch == group.assignment_epoch() {
             return Ok(Outcome {
                 epoch: current.epoch,
+                interval_ms: self.settings.heartbeat_interval_ms,
                 assigned: is_full.then_some(current.assigned),
                 records: Vec::new(),
                 settled: now,
@@ -140,15 +147,34 @@ impl GroupContext<'_> {
         let is_reassigned = is_full || next.assigned != current.assigned;
         let initialize = self.initialize_states(&read, epoch, &mut records);
         let waits = group.state().is_some_and(|state| !state.initializing.is_empty());
-        let is_settled =
-            records.is_empty() && initialize.is_none() && !waits && epoch <= target_epoch;
+        let is_pending = initialize.is_some() || waits || epoch > target_epoch;
+        let is_settled = records.is_empty() && !is_pending;
+        let interval_ms = if is_pending && next.assigned.is_empty() {
+            self.waiting_interval_ms(target_epoch)
+        } else {
+            self.settings.heartbeat_interval_ms
+        };
         Ok(Outcome {
             epoch: next.epoch,
+            interval_ms,
             assigned: is_reassigned.then_some(next.assigned),
             records,
             settled: now.filter(|_| is_settled),
             initialize,
         })
+    }
+
+    /// The heartbeat interval of a member that has no partitions, and may get some from the
+    /// assignment after that of `target_epoch`.
+    ///
+    /// It is the age of that assignment, so it doubles up to the configured interval if the share
+    /// coordinator keeps failing. The age of the request would not: each heartbeat repeats a failed
+    /// one.
+    fn waiting_interval_ms(&self, target_epoch: i32) -> i32 {
+        let stored = self.group.assignment.filter(|it| it.epoch == target_epoch);
+        let age_ms = stored.map_or(0, |it| self.now.wall_ms.abs_diff(it.made_at_ms));
+        let age_ms = i32::try_from(age_ms).unwrap_or(i32::MAX);
+        age_ms.max(WAITING_INTERVAL_MS_MIN).min(self.settings.heartbeat_interval_ms)
     }
 
     /// Handles a member leaving the group.
