@@ -120,6 +120,27 @@ pub(crate) trait Sink: Send {
     /// is retried.
     fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<WriteOutcome, PipeError>>;
 
+    /// The number of partitions that [`Self::write_concurrently`] now writes at the same time. A
+    /// sink with more than one cannot have an [undo note](Self::undo_note) or isolate tables.
+    fn concurrency(&self) -> usize {
+        1
+    }
+
+    /// Like [`Self::write`], for batches of different partitions, and with a result for each. The
+    /// next call gets the failed and the unfinished batches again.
+    fn write_concurrently<'a>(
+        &'a mut self,
+        batches: &'a [&'a Batch],
+    ) -> BoxFuture<'a, Vec<ConcurrentWrite>> {
+        Box::pin(async move {
+            let mut results = Vec::with_capacity(batches.len());
+            for batch in batches {
+                results.push(self.write(batch).await.map(Some));
+            }
+            results
+        })
+    }
+
     /// How the sink needs values that have a registered schema.
     fn decoding(&self) -> Decoding {
         Decoding::default()
@@ -249,6 +270,9 @@ pub(crate) struct WriteOutcome {
     /// again. The batch was then not written.
     pub(crate) rewind: Option<Offset>,
 }
+
+/// The result of [`Sink::write_concurrently`] for one batch. It is `None` if that is unfinished.
+pub(crate) type ConcurrentWrite = Result<Option<WriteOutcome>, PipeError>;
 
 /// The result of [`Sink::review`].
 #[derive(Debug, Default)]

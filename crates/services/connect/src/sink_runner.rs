@@ -3,6 +3,7 @@
 //! While the sink fails, the node stays in the group and retries with backoff. After a rebalance,
 //! consumption resumes from the committed offsets, so no record is skipped.
 
+mod concurrent_writes;
 mod dead_letter_writes;
 mod retries;
 mod rewinds;
@@ -69,6 +70,16 @@ struct SinkRunner<'a> {
     failed: FailedTables<'a>,
     schemas: SchemaFollower,
     slice: TimeSlice,
+}
+
+/// The output of the steps for the consumed records of one partition.
+struct TransformedBatch {
+    batch: Batch,
+    /// The offset of the first consumed record.
+    start: Offset,
+    dead_letters: Vec<DeadLetter>,
+    /// The offsets of the records that the steps have dropped.
+    filtered: Vec<i64>,
 }
 
 /// Runs a sink. Returns the error if it failed, or `None` if it was cancelled.
@@ -138,17 +149,15 @@ impl SinkRunner<'_> {
         loop {
             self.resume_deferred();
             let mut records = self.consumer.poll(POLL).await?;
+            let later_polls = Box::pin(self.poll_other_partitions(&mut records)).await;
             group_wait.update(&self.consumer);
             self.take_partitions().await?;
             self.follow_rewinds(&mut records).await?;
             self.inputs.screen(&mut self.consumer, &mut records).await?;
             self.positions.record_poll(&records);
-            for batch in batches(records) {
-                if !self.carry(batch).await? {
-                    // After a rebalance, the remaining records are redelivered to their new owners.
-                    break;
-                }
-            }
+            self.carry_all(batches(records)).await?;
+            // An unreadable partition must not hold back the records that came before it.
+            later_polls?;
             self.settle().await?;
             if clock.monotonic() >= skip_at {
                 self.review().await?;
@@ -316,9 +325,38 @@ impl SinkRunner<'_> {
         Ok(is_changed)
     }
 
+    /// Writes the batches of a poll. After a rebalance, the remaining records are redelivered to
+    /// their new owners.
+    async fn carry_all(&mut self, batches: Vec<Batch>) -> Result<(), PipeError> {
+        if batches.len() > 1 && self.concurrency() > 1 {
+            return Box::pin(self.carry_concurrently(batches)).await;
+        }
+        for batch in batches {
+            if !self.carry(batch).await? {
+                break;
+            }
+        }
+        Ok(())
+    }
+
     /// Transforms a batch of consumed records and writes it to the sink, retrying indefinitely.
     /// Returns false if the consumer group rebalanced meanwhile.
-    async fn carry(&mut self, mut batch: Batch) -> Result<bool, PipeError> {
+    async fn carry(&mut self, batch: Batch) -> Result<bool, PipeError> {
+        let transformed = self.transform(batch).await?;
+        let start = transformed.start;
+
+        self.job.permissions.check_inputs(&self.job.pipe)?;
+        let batch = &transformed.batch;
+        let written =
+            self.retry(batch, |runner, batch| Box::pin(runner.write(batch, start))).await?;
+        let Some(written) = written else { return Ok(false) };
+        if let Some(outcome) = written {
+            self.finish(transformed, outcome).await?;
+        }
+        Ok(true)
+    }
+
+    async fn transform(&mut self, mut batch: Batch) -> Result<TransformedBatch, PipeError> {
         let start = batch.items.first().map_or(batch.next, |item| Offset::new(item.offset));
         let (mut dead_letters, mut filtered) = (Vec::new(), Vec::new());
         self.steps.begin_batch(self.job);
@@ -338,17 +376,20 @@ impl SinkRunner<'_> {
                 Outcome::Failed(letter) => dead_letters.push(*letter),
             }
         }
+        Ok(TransformedBatch { batch, start, dead_letters, filtered })
+    }
 
-        self.job.permissions.check_inputs(&self.job.pipe)?;
-        let written =
-            self.retry(&batch, |runner, batch| Box::pin(runner.write(batch, start))).await?;
-        let Some(written) = written else { return Ok(false) };
-        let Some(WriteOutcome { note, refused, deferred, is_buffered, rewind }) = written else {
-            return Ok(true);
-        };
+    /// Writes the dead letters of a batch that the sink has taken, and commits its offset.
+    async fn finish(
+        &mut self,
+        transformed: TransformedBatch,
+        outcome: WriteOutcome,
+    ) -> Result<(), PipeError> {
+        let TransformedBatch { mut batch, mut dead_letters, mut filtered, .. } = transformed;
+        let WriteOutcome { note, refused, deferred, is_buffered, rewind } = outcome;
         self.job.report.is(PipeState::Running, "");
         if let Some(offset) = rewind {
-            return self.rewind(batch.partition, offset).await.map(|()| true);
+            return self.rewind(batch.partition, offset).await;
         }
         let mut next = batch.next;
         if let Some((index, reason)) = deferred
@@ -391,7 +432,7 @@ impl SinkRunner<'_> {
             self.commit(batch.partition, next, note).await;
         }
         self.job.report.count([(topic, counts)].into());
-        Ok(true)
+        Ok(())
     }
 
     /// Writes `batch`, whose first consumed record is at `start`, once the sink could undo that.

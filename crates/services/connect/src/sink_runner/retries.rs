@@ -79,7 +79,7 @@ impl SinkRunner<'_> {
     }
 
     /// Reports a sink failure and backs off. Returns false if the group rebalanced meanwhile.
-    async fn back_off(
+    pub(super) async fn back_off(
         &mut self,
         error: PipeError,
         restarts: &mut RestartBackoff,
@@ -101,7 +101,7 @@ impl SinkRunner<'_> {
 
     /// Waits for `pause`, and keeps polling with all partitions paused so that the consumer stays
     /// in its group. Returns false if the group rebalances.
-    async fn rest(&mut self, pause: Duration) -> Result<bool, PipeError> {
+    pub(super) async fn rest(&mut self, pause: Duration) -> Result<bool, PipeError> {
         let clock = Arc::clone(&self.job.worker.env.clock);
         let until = clock.monotonic() + pause;
         while clock.monotonic() < until {

@@ -5,20 +5,27 @@
 //! | 2xx | the records are delivered |
 //! | 400, 413, 422 | the batch is bisected, and each rejected record goes to the dead-letter topic |
 //! | any other, or none | the request is retried after a backoff, or after `Retry-After` if that is longer |
+//!
+//! Each partition has at most one request in flight.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join_all};
 use jiff::fmt::rfc2822::DateTimeParser;
-use keld_env::Clock;
+use keld_env::{Clock, Monotonic};
 use keld_pipes::{Item, Kind, Options, Payload, Setting, SettingType, lossless_text, timestamps};
 use keld_transport::https::{Endpoint, HttpResponse, Request};
 use keld_types::TopicPartition;
 use serde_json::{Value, json};
+use tokio::sync::Semaphore;
 
 use super::deletions::{deleted_key, deletion};
-use crate::connector_traits::{Batch, Sink, SinkContext, SinkFuture, SinkKind, WriteOutcome};
+use crate::connector_traits::{
+    Batch, ConcurrentWrite, Sink, SinkContext, SinkFuture, SinkKind, WriteOutcome,
+};
 use crate::pipe_error::PipeError;
 use crate::sink_positions::TopicOrigins;
 use crate::worker_context::{CA_CERTIFICATES, WorkerContext};
@@ -72,6 +79,17 @@ const RESPONSE_BYTES_MAX: usize = 1 << 20;
 /// The longest `Retry-After` that is honoured.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(3600);
 
+/// The maximum number of requests in flight. The HTTP client keeps as many idle connections.
+const IN_FLIGHT_MAX: usize = 8;
+
+/// How long the sink sends one request at a time after a concurrent one has failed. Otherwise a
+/// receiver that takes only one at a time would cause a backoff or a timeout for every poll.
+const SERIAL_PERIOD: Duration = Duration::from_secs(600);
+
+/// How long a concurrent write starts requests before it lets the consumer poll. With the longest
+/// request timeout, this is still below `max.poll.interval.ms`.
+const ROUND_DURATION_MAX: Duration = Duration::from_secs(30);
+
 struct HttpSink {
     clock: Arc<dyn Clock>,
     endpoint: Endpoint,
@@ -84,17 +102,40 @@ struct HttpSink {
     format: String,
     batch: usize,
     timeout: Duration,
-    begun: Option<PartialDelivery>,
+    /// The batches that the last write has left unfinished.
+    begun: BTreeMap<TopicPartition, PartialDelivery>,
+    /// The end of the [`SERIAL_PERIOD`].
+    serial_until: Monotonic,
 }
 
 /// The progress of a partly delivered batch, so that a retry does not resend its delivered records.
 struct PartialDelivery {
-    partition: TopicPartition,
-    first_offset: i64,
+    /// The offset and the timestamp of the batch's first item. A recreated topic repeats offsets.
+    first: Option<(i64, i64)>,
     /// How many items at the start of the batch the HTTP server has already accepted or permanently
     /// rejected.
     settled: usize,
     refused: Vec<(usize, String)>,
+}
+
+impl PartialDelivery {
+    /// Continues `earlier` if that is the progress of `batch`, and otherwise starts anew.
+    fn of(batch: &Batch, earlier: Option<Self>) -> Self {
+        let first = batch.items.first().map(|item| (item.offset, item.timestamp_ms));
+        match earlier {
+            Some(earlier) if earlier.first == first => earlier,
+            _ => Self { first, settled: 0, refused: Vec::new() },
+        }
+    }
+}
+
+/// The state that the partitions of one concurrent write share.
+struct WriteRound {
+    /// A permit for each partition that may send.
+    slots: Semaphore,
+    ends_at: Monotonic,
+    /// Stops all partitions, because a `Retry-After` applies to the whole receiver.
+    has_failed: AtomicBool,
 }
 
 /// Fails if the receiver of `ctx` does not respond. Any status will do, because it gets no record.
@@ -137,7 +178,8 @@ fn open(ctx: SinkContext) -> SinkFuture {
             format,
             batch: usize::try_from(options.number("batch")).unwrap_or(1),
             timeout: Duration::from_millis(options.number("timeout.ms")),
-            begun: None,
+            begun: BTreeMap::new(),
+            serial_until: Monotonic::ZERO,
         }) as Box<dyn Sink>)
     })
 }
@@ -218,6 +260,64 @@ fn classify(answer: &HttpResponse, now_ms: i64) -> DeliveryOutcome {
 }
 
 impl HttpSink {
+    /// Posts the items of `batch` that `progress` has not settled, until all are or `round` ends.
+    async fn deliver(
+        &self,
+        batch: &Batch,
+        progress: &mut PartialDelivery,
+        round: Option<&WriteRound>,
+    ) -> Result<(), PipeError> {
+        // A stack of the ranges that remain to be sent.
+        let settled = progress.settled;
+        let rest = batch.items.get(settled..).unwrap_or_default().chunks(self.batch).enumerate();
+        let mut left: Vec<(usize, &[Item])> =
+            rest.map(|(at, items)| (settled + at * self.batch, items)).collect();
+        left.reverse();
+
+        // The next round would start a bisection anew, and so might never finish it.
+        let mut is_bisecting = false;
+        while let Some((place, items)) = left.pop() {
+            if let Some(round) = round {
+                let is_late = !is_bisecting && self.clock.monotonic() >= round.ends_at;
+                if is_late || round.has_failed.load(Ordering::Relaxed) {
+                    break;
+                }
+            }
+            match (self.post(items).await, items) {
+                (DeliveryOutcome::Delivered, _) => {}
+                (DeliveryOutcome::Retry(error), _) => return Err(error.context(&self.shown)),
+                (DeliveryOutcome::Rejected(reason), [_] | []) => {
+                    progress.refused.push((place, reason));
+                }
+                (DeliveryOutcome::Rejected(_), items) => {
+                    let (first, second) = items.split_at(items.len() / 2);
+                    left.push((place + first.len(), second));
+                    left.push((place, first));
+                    is_bisecting = true;
+                    continue;
+                }
+            }
+            progress.settled = place + items.len();
+            is_bisecting = false;
+        }
+        Ok(())
+    }
+
+    /// Delivers `batch` once `round` has a free slot.
+    async fn deliver_in_round(
+        &self,
+        batch: &Batch,
+        mut progress: PartialDelivery,
+        round: &WriteRound,
+    ) -> (PartialDelivery, Result<(), PipeError>) {
+        let _slot = round.slots.acquire().await;
+        let delivered = self.deliver(batch, &mut progress, Some(round)).await;
+        if delivered.is_err() {
+            round.has_failed.store(true, Ordering::Relaxed);
+        }
+        (progress, delivered)
+    }
+
     async fn post(&self, items: &[Item]) -> DeliveryOutcome {
         let body = self.body(items);
         let key = match (items.first(), items.last()) {
@@ -298,40 +398,53 @@ impl Sink for HttpSink {
 
     fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<WriteOutcome, PipeError>> {
         Box::pin(async move {
-            let first_offset = batch.items.first().map_or(0, |item| item.offset);
-            let begun = self.begun.take().filter(|begun| {
-                begun.partition == batch.partition && begun.first_offset == first_offset
-            });
-            let (settled, mut refused) =
-                begun.map_or((0, Vec::new()), |begun| (begun.settled, begun.refused));
-            // A stack of the ranges that remain to be sent.
-            let rest =
-                batch.items.get(settled..).unwrap_or_default().chunks(self.batch).enumerate();
-            let mut left: Vec<(usize, &[Item])> =
-                rest.map(|(at, items)| (settled + at * self.batch, items)).collect();
-            left.reverse();
-            while let Some((place, items)) = left.pop() {
-                match (self.post(items).await, items) {
-                    (DeliveryOutcome::Delivered, _) => {}
-                    (DeliveryOutcome::Retry(error), _) => {
-                        let partition = batch.partition.clone();
-                        self.begun = Some(PartialDelivery {
-                            partition,
-                            first_offset,
-                            settled: place,
-                            refused,
-                        });
-                        return Err(error.context(&self.shown));
-                    }
-                    (DeliveryOutcome::Rejected(reason), [_] | []) => refused.push((place, reason)),
-                    (DeliveryOutcome::Rejected(_), items) => {
-                        let (first, second) = items.split_at(items.len() / 2);
-                        left.push((place + first.len(), second));
-                        left.push((place, first));
-                    }
+            let earlier = std::mem::take(&mut self.begun).remove(&batch.partition);
+            let mut progress = PartialDelivery::of(batch, earlier);
+            let delivered = self.deliver(batch, &mut progress, None).await;
+            if let Err(error) = delivered {
+                self.begun.insert(batch.partition.clone(), progress);
+                return Err(error);
+            }
+            Ok(WriteOutcome { refused: progress.refused, ..WriteOutcome::default() })
+        })
+    }
+
+    fn concurrency(&self) -> usize {
+        if self.clock.monotonic() < self.serial_until { 1 } else { IN_FLIGHT_MAX }
+    }
+
+    fn write_concurrently<'a>(
+        &'a mut self,
+        batches: &'a [&'a Batch],
+    ) -> BoxFuture<'a, Vec<ConcurrentWrite>> {
+        Box::pin(async move {
+            let round = WriteRound {
+                slots: Semaphore::new(self.concurrency()),
+                ends_at: self.clock.monotonic() + ROUND_DURATION_MAX,
+                has_failed: AtomicBool::new(false),
+            };
+            let mut begun = std::mem::take(&mut self.begun);
+            let mut deliveries = Vec::with_capacity(batches.len());
+            for batch in batches {
+                let progress = PartialDelivery::of(batch, begun.remove(&batch.partition));
+                deliveries.push(self.deliver_in_round(batch, progress, &round));
+            }
+            let ended = join_all(deliveries).await;
+
+            if round.has_failed.load(Ordering::Relaxed) {
+                self.serial_until = self.clock.monotonic() + SERIAL_PERIOD;
+            }
+            let mut results = Vec::with_capacity(batches.len());
+            for (batch, (progress, delivered)) in batches.iter().zip(ended) {
+                if progress.settled >= batch.items.len() {
+                    let refused = progress.refused;
+                    results.push(Ok(Some(WriteOutcome { refused, ..WriteOutcome::default() })));
+                } else {
+                    self.begun.insert(batch.partition.clone(), progress);
+                    results.push(delivered.map(|()| None));
                 }
             }
-            Ok(WriteOutcome { refused, ..WriteOutcome::default() })
+            results
         })
     }
 }

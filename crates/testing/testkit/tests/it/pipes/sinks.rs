@@ -97,6 +97,59 @@ fn the_http_sink_retries_failures_and_dead_letters_rejected_records() {
     assert!(!node.output().contains("very-secret"));
 }
 
+#[test]
+fn the_http_sink_posts_partitions_concurrently_and_each_in_order() {
+    const PARTITIONS: usize = 3;
+    // More than one poll returns.
+    const RECORDS: i64 = 1200;
+    let folder = tempfile::tempdir().expect("a directory");
+    let node = node(folder.path());
+    keld(&node, &["topic", "create", "in", "-p", &PARTITIONS.to_string()], "").expect("created");
+    for partition in 0..PARTITIONS {
+        let line = |n: i64| format!("{}\n", json!({ "p": partition, "n": n }));
+        let lines: String = (0..RECORDS).map(line).collect();
+        keld(&node, &["produce", "in", "-p", &partition.to_string()], &lines).expect("written");
+    }
+    let listener = TcpListener::bind("127.0.0.1:0").expect("listens");
+    listener.set_nonblocking(true).expect("set");
+    let url = format!("sink.url=http://{}/", listener.local_addr().expect("an address"));
+    create(&node, "out", &["from=in", "sink=http", "sink.timeout.ms=240000", &url]);
+
+    // No request gets a response before each partition has sent one.
+    let accept = || eventually("a request", || listener.accept()).0;
+    let mut streams: Vec<TcpStream> = (0..PARTITIONS).map(|_| accept()).collect();
+    let busy = |_: &[Value]| "429 Busy\r\nRetry-After: 1".to_owned();
+    let failed = serve(streams.remove(0), busy).expect("a request");
+
+    let unlucky = json!({ "p": 1, "n": 13 });
+    let mut taken: Vec<Vec<i64>> = vec![Vec::new(); PARTITIONS];
+    let mut requests = Vec::new();
+    while taken.iter().any(|numbers| numbers.last() != Some(&(RECORDS - 1))) {
+        let status = |values: &[Value]| {
+            String::from(if values.contains(&unlucky) { "422 Unlucky" } else { "204 Taken" })
+        };
+        let request = serve(streams.pop().unwrap_or_else(accept), status).expect("a request");
+        if !request.1.contains(&unlucky) {
+            for value in &request.1 {
+                let partition = value["p"].as_u64().and_then(|it| usize::try_from(it).ok());
+                taken[partition.expect("a partition")].push(value["n"].as_i64().expect("a number"));
+            }
+        }
+        requests.push(request);
+    }
+
+    assert!(requests.contains(&failed), "the retry has the same idempotency key and values");
+    for (partition, numbers) in taken.into_iter().enumerate() {
+        let expected: Vec<i64> = (0..RECORDS).filter(|n| (partition, *n) != (1, 13)).collect();
+        assert_eq!(numbers, expected, "partition {partition}");
+    }
+    let letters = eventually("the dead letter", || match try_read(&node, "out-errors", "%s\n")? {
+        letters if letters.is_empty() => Err("not yet".to_owned()),
+        letters => Ok(letters),
+    });
+    assert_eq!(letters, [unlucky.to_string()]);
+}
+
 /// A guard that stops the test's HTTP server when dropped, even if the test fails.
 struct Over<'a> {
     is_over: &'a AtomicBool,
