@@ -175,16 +175,16 @@ pub fn plan(
         }
     }
     for (name, topic) in &named {
-        let epoch = epoch_above(topic.leader_epoch, wanted.cluster);
         let Some(held) = here.get(name) else {
             if wanted.topics.has(topic.name.as_str()) {
+                let epoch = epoch_above(topic.leader_epoch, wanted.cluster);
                 let step = Step::Create { source: (*topic).clone(), epoch };
                 plan.steps.insert(name.clone(), step);
             }
             continue;
         };
         match held.link.as_deref() {
-            Some(link) if link == wanted.link => match follow(topic, held, epoch) {
+            Some(link) if link == wanted.link => match follow(topic, held, wanted.cluster) {
                 Ok(step) => plan.steps.extend(step.map(|step| (name.clone(), step))),
                 Err(trouble) => {
                     plan.troubles.insert(name.clone(), trouble);
@@ -217,7 +217,7 @@ pub fn plan(
 fn follow(
     topic: &SourceTopic,
     held: &LocalTopic,
-    epoch: LeaderEpoch,
+    cluster: &str,
 ) -> Result<Option<Step>, SkipReason> {
     let is_told = topic.id != TopicId::ZERO;
     if held.source_id.is_some_and(|id| is_told && id != TopicId::ZERO && id != topic.id) {
@@ -228,10 +228,9 @@ fn follow(
         return Err(SkipReason::Larger);
     }
     if held.epoch_min <= topic.leader_epoch || (held.source_id.is_none() && is_told) {
-        // Also above every local epoch so far, so that a later local write is recognisable by its
-        // epoch.
-        let next = LeaderEpoch::new(held.leader_epoch.get().saturating_add(1));
-        return Ok(Some(Step::Raise { id: topic.id, epoch: epoch.max(next) }));
+        // Also in a range above every local epoch, which tells a failback from the log before it.
+        let epoch = epoch_above(topic.leader_epoch.max(held.leader_epoch), cluster);
+        return Ok(Some(Step::Raise { id: topic.id, epoch }));
     }
     let grows = held.partitions < topic.partitions;
     Ok(grows.then_some(Step::Grow { partitions: topic.partitions }))
