@@ -74,6 +74,25 @@ fn failback_saves_a_log_that_ends_before_the_sources_start() {
 }
 
 #[test]
+fn a_log_that_is_empty_at_its_failback_gets_all_records_of_the_source() {
+    // The source's log ends before the empty one, or after it.
+    for end in [110, 130] {
+        let dir = tempfile::tempdir().expect("temporary directory");
+        let (first, second) = mirrored(dir.path(), &[]);
+        run(&second, "link failover west");
+        produce(&second, "orders", 100..end);
+        produce(&first, "orders", 1000..1020);
+        run(&first, "topic trim orders --to 120 --execute");
+        first.stop();
+        let first = Dev::start(&dir.path().join("source"));
+
+        run(&first, &format!("link create home --from {} --topics orders", second.address));
+        run(&first, "link failback home orders");
+        wait_for(&true, || values(&first, "orders").ends_with(&Vec::from_iter(100..end)));
+    }
+}
+
+#[test]
 fn a_failback_to_the_same_source_lowers_every_local_group_to_the_divergence() {
     let dir = tempfile::tempdir().expect("temporary directory");
     let (source, mirror) = mirrored(dir.path(), &[]);

@@ -201,6 +201,12 @@ impl Fetcher {
                     self.fail(&fetch, &reason);
                 }
             }
+            ErrorCode::NONE if truncation::may_skip(&fetch, Offset::new(data.log_start_offset)) => {
+                let rewind = self.rewind(&fetch, Offset::new(data.log_start_offset));
+                if let Err(reason) = Box::pin(rewind).await {
+                    self.fail(&fetch, &reason);
+                }
+            }
             ErrorCode::NONE => self.append(&fetch, data).await,
             ErrorCode::OFFSET_OUT_OF_RANGE => {
                 if let Err(reason) = Box::pin(self.handle_out_of_range(&fetch)).await {

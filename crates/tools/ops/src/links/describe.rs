@@ -84,7 +84,7 @@ pub(crate) fn first_problem(status: &LinkStatus) -> Option<String> {
     topics.chain(partitions).chain(groups).chain(losses).next()
 }
 
-fn is_stalled(partition: &PartitionReport) -> bool {
+pub(super) fn is_stalled(partition: &PartitionReport) -> bool {
     partition.confirmation_age.is_none() && !partition.problem.is_empty()
 }
 

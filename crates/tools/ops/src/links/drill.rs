@@ -9,11 +9,12 @@ use keld_client::{Admin, ClientError};
 use keld_connect::link_takeover::MirroredPipes;
 use keld_connect::{KINDS, PipeAuthorizer, WorkerContext, drill_pipes};
 use keld_definitions::sql::{Resources, STANDBY_TOPIC, TOPIC as SQL_TOPIC};
-use keld_links::{LinkStatus, MIRRORED_PIPES, NameFilter, seconds};
+use keld_links::{LinkState, LinkStatus, MIRRORED_PIPES, NameFilter, seconds};
 use keld_node_requests::{DrillPipes, DrilledPipes};
 use keld_pipes::PIPE_ID_PREFIX;
 use serde::{Deserialize, Serialize};
 
+use super::describe::is_stalled;
 use super::promote::fresh_status;
 use super::{cut, read_link_state};
 use crate::command_error::{Failure, Outcome};
@@ -157,6 +158,13 @@ pub async fn drill(admin: &Admin, link: &str) -> Result<Drill, Failure> {
     let mut checks = vec![own];
     for (topic, problem) in status.topic_problems.iter().filter(|(_, it)| it.kind.is_failure()) {
         checks.push(DrillCheck::new("topic", topic, Some(problem.message.clone())));
+    }
+    // While the source is away, its last cut is all that a standby can have.
+    if status.state == LinkState::Active && status.problem.is_empty() {
+        let stalled = status.partitions().filter(|it| is_stalled(it));
+        let stalled: BTreeMap<_, _> = stalled.map(|it| (&it.topic, &it.problem)).collect();
+        let unnamed = stalled.into_iter().filter(|it| !status.topic_problems.contains_key(it.0));
+        checks.extend(unnamed.map(|it| DrillCheck::new("topic", it.0, Some(it.1.clone()))));
     }
     for (group, problem) in &status.group_problems {
         checks.push(DrillCheck::new("group", group, None).or_warning(Some(problem.to_string())));

@@ -19,7 +19,25 @@ fn ends_with_foreign_batch(fetch: &PartitionFetch) -> bool {
     fetch.position.last_fetched_epoch.is_some_and(|it| it.times_mirrored() != source)
 }
 
+/// Whether the mirror would skip records from the source's log `start` on. A log that was empty at
+/// its failback has no leader epoch, so the source cannot say where the two have diverged.
+pub(super) fn may_skip(fetch: &PartitionFetch, start: Offset) -> bool {
+    let position = fetch.position;
+    position.last_fetched_epoch.is_none()
+        && position.log_start == position.fetch_offset
+        && position.leader_epoch.times_mirrored() > 1
+        && (Offset::ZERO..position.fetch_offset).contains(&start)
+}
+
 impl Fetcher {
+    /// Moves an empty mirror back to the source's log `start`.
+    pub(super) async fn rewind(&self, fetch: &PartitionFetch, start: Offset) -> Result<(), String> {
+        let (partition, position) = (Arc::clone(&fetch.partition), fetch.position);
+        self.link.with(&partition, |followed| followed.diverged());
+        let work = move || partition.truncate_mirror(&position, start);
+        saved_records::remove_from_log(&self.shared, &fetch.partition, None, work).await.map(drop)
+    }
+
     /// Truncates the mirror where the source has reported a `diverging` epoch. `source_start` is the
     /// source's log start offset.
     pub(super) async fn truncate(
@@ -93,6 +111,9 @@ impl Fetcher {
         }
         if start > position.fetch_offset {
             return self.restart(fetch, start).await;
+        }
+        if may_skip(fetch, start) {
+            return self.rewind(fetch, start).await;
         }
         Err(format!(
             "the source has offsets {start} to {end} and does not know the epoch of this mirror, \
