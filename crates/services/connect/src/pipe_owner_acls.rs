@@ -84,6 +84,21 @@ impl OwnerPermissions {
         !self.users.is_empty()
     }
 
+    /// Whether no user but administrators has defined the pipe.
+    pub(crate) fn is_administrators(&self) -> bool {
+        let Some(authorizer) = &self.authorizer else { return true };
+        self.users.iter().all(|(user, host)| {
+            [AclOperation::Alter, AclOperation::ClusterAction].into_iter().any(|operation| {
+                let resource_type = ResourceType::Cluster;
+                authorizer.allows(
+                    user,
+                    *host,
+                    Action { operation, resource_type, name: CLUSTER_NAME },
+                )
+            })
+        })
+    }
+
     /// Checks one operation on a topic. The error is the pipe's status message.
     pub(crate) fn check(&self, operation: AclOperation, topic: &str) -> Result<(), PipeError> {
         let Some(authorizer) = &self.authorizer else { return Ok(()) };

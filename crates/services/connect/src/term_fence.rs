@@ -36,7 +36,7 @@ impl TermFence {
             pipe: Arc::clone(&job.pipe),
             tables: Arc::clone(&job.tables),
             // The owner of a destination could otherwise stop the pipes of all users.
-            may_depose: !job.is_standalone && !job.permissions.is_limited(),
+            may_depose: !job.is_standalone && job.permissions.is_administrators(),
         };
         Self { term, pipe: Some(pipe) }
     }
