@@ -20,6 +20,7 @@ mod log_checksums;
 mod main_task;
 mod mirror_ends;
 mod mirror_topic_configs;
+mod obsolete_views;
 mod offset_sync;
 mod partition_fetch_state;
 mod recorded_losses;

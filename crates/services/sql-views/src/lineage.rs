@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use keld_client::{ClientError, ConfigResource, ConfigResourceType, ErrorCode, TopicId, TopicName};
 use keld_definitions::PIPES_TOPIC;
-use keld_links::{MIRROR_LINK, Origins, REMOTE_ORIGIN, TopicHistory, has_epochs_of_mirrors};
+use keld_links::{
+    MIRROR_LINK, MIRROR_SOURCE_ID, Origins, REMOTE_ORIGIN, TopicHistory, has_epochs_of_mirrors,
+};
 use keld_sql_engine::definitions::{self, View, read_keys};
 use keld_sql_engine::{ErrorKind, Result, SqlError, StatementContext};
 use serde::Deserialize;
@@ -166,6 +168,23 @@ async fn was_mirror(context: &StatementContext, topic: &str) -> Result<bool> {
         .iter()
         .flat_map(|it| &it.partitions)
         .any(|it| has_epochs_of_mirrors(it.leader_epoch)))
+}
+
+/// Fails if a topic of the view is the mirror of another topic than the view uses at the source.
+pub(crate) async fn check_mirrors(context: &StatementContext, view: &View) -> Result<()> {
+    let parse = |text: &str| text.parse().ok().map(TopicId::new);
+    for (topic, id) in &view.topic_ids {
+        let mirrored = topic_config(context, topic, MIRROR_SOURCE_ID).await?;
+        if let Some((mirrored, used)) = mirrored.as_deref().and_then(parse).zip(parse(id))
+            && !(mirrored == used || mirrored.continues(used) || used.continues(mirrored))
+        {
+            return Err(ErrorKind::UnknownTable.error(format!(
+                "topic {topic} mirrors an earlier topic of that name: delete it here, so that the \
+                 link copies the new one"
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// Whether the views belong to another cluster, which this one mirrors.

@@ -4,7 +4,7 @@ use super::broker_handles::{Shared, marks_of};
 use super::link::{Link, TopicProblems};
 use super::mirror_topic_configs::{self, Changes};
 use super::source_defaults::SourceDefaults;
-use super::{acls, former_mirrors};
+use super::{acls, former_mirrors, obsolete_views};
 use keld_client::{
     ApiResult, ClientError, ClusterMetadata, ConfigEntry, ConfigResource, ConfigResourceType,
 };
@@ -23,7 +23,8 @@ use keld_wire::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
 use keld_wire::messages::{
-    CreatePartitionsRequest, CreateTopicsRequest, IncrementalAlterConfigsRequest,
+    CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest,
+    IncrementalAlterConfigsRequest,
 };
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -129,6 +130,12 @@ impl Pass<'_> {
             MirrorSelection { link, cluster: &cluster, topics: &topics, prefix: &config.prefix };
         let plan = plan(&wanted, &there, &local_topics(self.shared, self.link, &there));
         self.problems.extend(plan.troubles.iter().map(|(name, it)| (name.clone(), it.into())));
+        match Box::pin(obsolete_views::find(self.link, &plan.troubles)).await {
+            Ok(obsolete) => self.delete(obsolete).await,
+            // Those mirrors keep their problem, and the next pass tries again.
+            Err(error) => tracing::debug!(%error, "cannot read the source's views"),
+        }
+
         let mut new = Vec::new();
         for (name, step) in plan.steps {
             match step {
@@ -226,6 +233,26 @@ impl Pass<'_> {
                     .collect()
             }
             reply => all_refused(names, &reply),
+        }
+    }
+
+    async fn delete(&mut self, names: Vec<TopicName>) {
+        if names.is_empty() {
+            return;
+        }
+        Box::pin(obsolete_views::delete_groups(self.shared, &names)).await;
+        let request = DeleteTopicsRequest {
+            topic_names: names.iter().map(|it| it.as_str().into()).collect(),
+            timeout_ms: self.shared.node_context.config().limits.request_timeout_ms,
+            ..DeleteTopicsRequest::default()
+        };
+        let reply = self.shared.controller.decide(Command::DeleteTopics(request, 5)).await;
+        let Reply::DeleteTopics(response) = reply else { return };
+        for deleted in response.responses.into_iter().filter(|it| it.error_code.is_none()) {
+            let name = TopicName::new(&*deleted.name.unwrap_or_default());
+            tracing::info!(link = %self.link.name, topic = %name, "deleted the mirror of a former view");
+            self.problems.remove(&name);
+            self.has_changed = true;
         }
     }
 

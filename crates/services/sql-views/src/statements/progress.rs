@@ -203,7 +203,7 @@ pub async fn show_views(context: &Arc<StatementContext>, is_extended: bool) -> R
         ),
         ("age_seconds", numbers(&|view| Some(view.age_ms?.max(0).unsigned_abs() / 1000))),
     ];
-    if views.iter().any(|view| view.runners.is_empty() && view.view.refresh_ms != Some(0)) {
+    if views.iter().any(|view| view.state() == "no server") {
         context
             .progress()
             .notice("a view runs only while a `keld sql --serve` process is running".to_owned());

@@ -127,10 +127,18 @@ fn a_view_keeps_its_state_through_a_failover_and_a_failback() {
     primary.run(&format!("pipe create archive from=sales sink=file sink.folder={shared}"));
     primary.sell(100);
     primary.sql(&format!("create materialized view revenue as {QUERY}; wait for revenue"));
-    let groups = primary.groups();
 
     standby.run(&format!("link create west --from {} --pipes", primary.node.bootstrap()));
     standby.await_drill(&["failed", "no SQL server"]);
+    let former = primary.groups();
+    primary.sql(&format!(
+        "drop materialized view revenue; create materialized view revenue as {QUERY}; wait for revenue"
+    ));
+    let groups = primary.groups();
+    eventually("the standby deletes the topics of the dropped view", || {
+        let topics = standby.run("topic list --internal");
+        (topics.contains(&groups[0]) && !topics.contains(&former[0])).then_some(()).ok_or(topics)
+    });
     let obstacle = standby.node.directory().join("sql").join("c3FsLXN0YW5kYnktMDAwMQ");
     std::fs::create_dir_all(&obstacle).expect("created");
     let obstacle = obstacle.join(&groups[0]);

@@ -18,6 +18,7 @@ impl ViewTask {
     /// Plans the view, copies its state, and reports that it could start.
     pub(super) async fn stand_by(&self, context: &Arc<StatementContext>) -> Result<RunEnd> {
         let mut stop = self.stop.clone();
+        crate::lineage::check_mirrors(context, &self.view).await?;
         // Neither a refresh nor a rebuild continues from any state.
         if self.view.refresh_ms.is_some() || self.view.rebuild.is_some() {
             return tokio::select! {
