@@ -1,7 +1,8 @@
 //! Translates the source's ACLs into those that a link creates here. Pure.
 //!
 //! - An ACL is restricted to the link's resources, so a wildcard or prefix never reaches a local one.
-//!   Topic ACLs become one literal ACL per mirror.
+//!   Topic ACLs become one literal ACL per mirror. With `pipes`, they also reach the topics that
+//!   the application would create here after a failover.
 //! - Grants are copied for the principals in the link's `acls` option, denials for all principals.
 //! - Role memberships are not copied, because a role of the same name here may have other permissions
 //!   and other members. An ACL of a role is copied for each member that the role has at the source.
@@ -9,6 +10,7 @@
 
 use super::resource_name_sets::{Scope, matches, prefix_of, starting_with};
 use keld_config::LinkConfig;
+use keld_definitions::{PIPE_POSITIONS_TOPIC, PIPES_TOPIC};
 use keld_links::NameFilter;
 use keld_security::acl::{
     Acl, AclOperation, GROUP, PatternType, Permission, ROLE, ResourceType, WILDCARD,
@@ -29,6 +31,8 @@ pub(super) struct Inventory {
     pub(super) planned: BTreeSet<String>,
     /// The names of the topics that were mirror topics of a cluster link and have been failed over.
     pub(super) former_mirrors: BTreeSet<String>,
+    /// The names of all topics that are no mirrors of the link.
+    pub(super) other_topics: BTreeSet<String>,
     /// The group ids in the source cluster and in this one. `None` if they could not be listed.
     pub(super) groups: Option<Names>,
     /// The transactional ids in the source cluster and in this one. `None` if they could not be
@@ -89,11 +93,46 @@ pub(super) fn plan(inputs: &Inputs<'_>) -> Plan {
             _transactional_id => ids.restrict(acl),
         });
     }
+    if config.has_pipes {
+        acls.extend(for_future_topics(inputs, &selected));
+    }
     // This also narrows the wildcard and prefixed ACLs that earlier versions copied unchanged.
     let on_topics = carried.iter().filter(|acl| acl.resource_type == ResourceType::Topic);
     acls.extend(on_topics.flat_map(|acl| former_mirrors.restrict(acl)));
     acls.retain(|acl| !inputs.local.contains(acl));
     limit(acls, carried, ACLS_MAX)
+}
+
+/// The ACLs for an application's topics that do not exist yet, such as a pipe's dead letters, and
+/// for its users' access to their pipes.
+fn for_future_topics(inputs: &Inputs<'_>, selected: &[Acl]) -> Vec<Acl> {
+    let Inputs { config, carried, inventory, .. } = *inputs;
+    let is_on_topic = |acl: &&Acl| acl.resource_type == ResourceType::Topic;
+    // After the failover, the application has created some of them.
+    if inventory.mirrors.is_empty() {
+        return carried.iter().filter(is_on_topic).cloned().collect();
+    }
+
+    let on_topics = || selected.iter().filter(is_on_topic);
+    let (mut names, mut prefixes) =
+        names_and_prefixes(on_topics().filter(|acl| acl.permission == Permission::Allow));
+    // The other names are those of internal topics, and of the grants for a node's files and secrets.
+    let is_ordinary = |name: &str| name != "_" && !name.starts_with("__") && !name.starts_with('/');
+    let chosen = NameFilter::new(&config.topics, &config.topics_exclude);
+    names.retain(|it| is_ordinary(it) && chosen.has(it) && !inventory.other_topics.contains(it));
+    prefixes.retain(|it| {
+        is_ordinary(it)
+            && selects_all_with((&config.topics, &config.topics_exclude), it)
+            && starting_with(&inventory.other_topics, it).next().is_none()
+    });
+
+    let future = Scope::new(names, &prefixes);
+    let mut acls: Vec<Acl> = on_topics().flat_map(|acl| future.restrict(acl)).collect();
+    let pipes =
+        Scope::new([PIPES_TOPIC, PIPE_POSITIONS_TOPIC].map(str::to_owned).into(), &[].into());
+    let is_meant = |acl: &&Acl| acl.permission == Permission::Deny || acl.name.starts_with("__");
+    acls.extend(on_topics().filter(is_meant).flat_map(|acl| pipes.restrict(acl)));
+    acls
 }
 
 /// Limits the ACLs that a cluster link copies to `max`. Deny ACLs are kept first, then the allow
@@ -175,7 +214,8 @@ fn scope_of(
     if resource_type == ResourceType::Group {
         let groups = NameFilter::new(&inputs.config.groups, &inputs.config.groups_exclude);
         names.retain(|name| groups.has(name));
-        prefixes.retain(|prefix| selects_all_groups_with(inputs.config, prefix));
+        let patterns = (&inputs.config.groups[..], &inputs.config.groups_exclude[..]);
+        prefixes.retain(|prefix| selects_all_with(patterns, prefix));
     }
     Scope::new(names, &prefixes)
 }
@@ -195,15 +235,15 @@ fn names_and_prefixes<'a>(
     (names, prefixes)
 }
 
-/// Whether the link's `groups` and `groups.exclude` select every group that starts with `prefix`.
-fn selects_all_groups_with(config: &LinkConfig, prefix: &str) -> bool {
+/// Whether a link's patterns select every name that starts with `prefix`.
+fn selects_all_with((included, excluded): (&[String], &[String]), prefix: &str) -> bool {
     let open_ended: Vec<String> =
-        config.groups.iter().filter(|pattern| pattern.ends_with('*')).cloned().collect();
+        included.iter().filter(|pattern| pattern.ends_with('*')).cloned().collect();
     let may_exclude = |pattern: &String| match pattern.split_once('*') {
         Some((head, _)) => head.starts_with(prefix) || prefix.starts_with(head),
         None => pattern.starts_with(prefix),
     };
-    NameFilter::new(&open_ended, &[]).has(prefix) && !config.groups_exclude.iter().any(may_exclude)
+    NameFilter::new(&open_ended, &[]).has(prefix) && !excluded.iter().any(may_exclude)
 }
 
 fn is_of_type(principal: &str, principal_type: &str) -> bool {

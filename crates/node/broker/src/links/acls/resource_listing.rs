@@ -54,6 +54,10 @@ pub(super) async fn take(
         };
     }
 
+    let names = image.topic_ids.keys().filter(|it| !is_cluster_internal(it));
+    let names = names.map(TopicName::to_string);
+    inventory.other_topics = names.filter(|it| !inventory.mirrors.contains(it)).collect();
+
     let chosen = NameFilter::new(&link.config.topics, &link.config.topics_exclude);
     let names =
         metadata.topics.keys().filter(|it| chosen.has(it.as_str()) && !is_cluster_internal(it));

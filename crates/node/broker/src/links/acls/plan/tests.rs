@@ -220,3 +220,34 @@ fn the_limit_drops_new_grants_first_and_denials_last() {
     assert_eq!((two.acls, two.omitted), (BTreeSet::from([old, denial.clone()]), 1));
     assert_eq!(limit(all, &carried, 1).acls, BTreeSet::from([denial]));
 }
+
+#[test]
+fn the_users_of_an_application_keep_their_pipes_and_future_topics() {
+    let at_source = [
+        "allow User:anna topic anna...",
+        "allow User:anna topic pay...",
+        "allow User:anna topic __keld_pipes",
+        "allow User:anna topic /srv...",
+        "deny User:anna topic anna-secret",
+        "allow User:all topic *",
+    ];
+    let mut setup = Setup::new(&[("pipes", "true")], &["anna-orders", "pay"], &at_source);
+    setup.inventory.other_topics = names(&["payroll"]);
+    let topics = [
+        "anna-errors",
+        "pay",
+        "__keld_pipes",
+        "anna-secret",
+        "payroll",
+        "/srv/in",
+        "__keld_mirrored_pipes",
+    ];
+    setup.sync();
+    assert_eq!(setup.allowed("anna", "topic", &topics), topics[..3]);
+    assert_eq!(setup.allowed("all", "topic", &topics), ["anna-errors", "pay", "anna-secret"]);
+
+    setup.inventory.former_mirrors = std::mem::take(&mut setup.inventory.mirrors);
+    setup.inventory.other_topics = names(&["payroll", "anna-errors", "anna-orders", "pay"]);
+    setup.sync();
+    assert_eq!(setup.allowed("anna", "topic", &topics), topics[..3]);
+}
