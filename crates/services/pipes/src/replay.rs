@@ -103,6 +103,8 @@ pub struct ReplayPlan {
     pub topic_ids: BTreeMap<String, String>,
     /// The corrected pipe or stream, and then every stage after those that feed it.
     pub stages: Vec<ReplayStage>,
+    /// A hash of the corrected definition, as it was at the cut.
+    pub definition: u64,
     /// The number of finished steps.
     pub steps_done: usize,
     /// One more with each write, so that only one of two concurrent commands continues.

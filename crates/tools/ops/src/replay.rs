@@ -84,6 +84,7 @@ impl Replay {
                 scope: ReplayScope { id, range, ..ReplayScope::default() },
                 topic_ids: Default::default(),
                 stages: Vec::new(),
+                definition: 0,
                 steps_done: 0,
                 revision: 0,
             };

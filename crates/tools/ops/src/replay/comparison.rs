@@ -57,7 +57,9 @@ fn text(item: &Item) -> String {
         .map_or_else(|_| lossless_text(&bytes).into_owned(), |it| it.to_string())
 }
 
-fn sample(topic: &str, sign: char, text: &str) -> String {
+fn sample(topic: &str, sign: char, item: &Item, text: &str) -> String {
+    let key = item.key.as_ref().map(|key| format!("{}: ", lossless_text(key)));
+    let text = key.unwrap_or_default().replace(char::is_control, " ") + text;
     format!("{topic} {sign} {}", text.chars().take(SAMPLE_CHARS_MAX).collect::<String>())
 }
 
@@ -381,7 +383,7 @@ impl Comparison<'_> {
             self.decoder.decode(&mut item).await.map_err(pipe_failure)?;
             let text = text(&item);
             if old.contains_key(&(item.timestamp_ms, hash((&item.key, &text)))) {
-                self.findings.samples.push(sample(topic, '-', &text));
+                self.findings.samples.push(sample(topic, '-', &item, &text));
                 wanted -= 1;
             }
         }
@@ -399,7 +401,7 @@ impl TopicDifference {
             None => {
                 *self.new.entry(item.timestamp_ms).or_default() += 1;
                 if self.samples.len() < SAMPLES_MAX {
-                    self.samples.push(sample(&item.topic, '+', &text));
+                    self.samples.push(sample(&item.topic, '+', item, &text));
                 }
             }
         }

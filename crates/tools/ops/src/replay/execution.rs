@@ -13,6 +13,7 @@ use keld_record::Header;
 use keld_types::{GroupId, Offset, TopicName};
 use serde_json::Value;
 
+use super::keyed_rows::hash;
 use super::positions::{self, await_processed, await_stopped};
 use super::report::{Findings, pipe_failure, resume_command, resume_hint};
 use super::{comparison, tasks};
@@ -117,9 +118,24 @@ impl<'a> Execution<'a> {
             self.store().await?;
         }
 
-        let gaps = self.rejections().await?;
+        let mut gaps = self.rejections().await?;
+        if self.definition().await? != self.plan.definition {
+            gaps.add(
+                format!("{} has changed since the replay began, so the range may have the output of its earlier definition", self.name),
+                "replay the range again".to_owned(),
+            );
+        }
         self.replace_stored(None).await?;
         Ok(gaps)
+    }
+
+    /// A hash of the first stage's current definition.
+    async fn definition(&self) -> Result<u64, Failure> {
+        if self.plan.stages[0].is_pipe() {
+            let state = Pipes::of(self.admin).state().await?;
+            return Ok(hash(state.pipes.get(self.name).map(|it| format!("{:?}", it.settings))));
+        }
+        Ok(hash(read_views(self.admin).await?.get(self.name).map(|it| it["revision"].to_string())))
     }
 
     /// Ends the tasks, resumes the stages and removes the plan.
@@ -280,6 +296,7 @@ impl<'a> Execution<'a> {
             }
         }
 
+        self.plan.definition = self.definition().await?;
         let mut findings = Findings::new(&self.plan.accepted);
         Box::pin(comparison::check(admin, &self.plan, &mut findings, monitor)).await?;
         findings.outcome(self.name)?;

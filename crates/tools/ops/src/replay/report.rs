@@ -170,7 +170,8 @@ fn refusal(name: &str, obstacles: &[Obstacle]) -> Outcome {
     }
     let reasons: Vec<&str> = obstacles.iter().map(|it| it.reason.as_str()).collect();
     let mut steps: Vec<&str> = obstacles.iter().map(|it| it.next.as_str()).collect();
-    steps.dedup();
+    let mut seen = BTreeSet::new();
+    steps.retain(|it| seen.insert(*it));
     let message =
         format!("cannot replay {name}, so nothing was changed:\n  {}", reasons.join("\n  "));
     Err(Failure::failed(message).with_hint(steps.join("\nhint: ")))
