@@ -6,7 +6,7 @@ use std::time::Duration;
 use keld_client::{Admin, ConfigOperation};
 use keld_config::{LinkConfig, Properties, link_option};
 use keld_env::Env;
-use keld_links::{NameFilter, is_cluster_internal};
+use keld_links::{NameFilter, ProblemKind, is_cluster_internal};
 use keld_types::TopicName;
 use serde::Serialize;
 
@@ -159,7 +159,18 @@ async fn wait_for_mirrors(
         let is_settled = started.count() + status.topic_problems.len() >= expected;
         if is_settled || env.clock.monotonic() >= deadline {
             let mut warnings = Vec::new();
-            for (topic, problem) in &status.topic_problems {
+            let (taken, mut others): (Vec<_>, Vec<_>) =
+                status.topic_problems.iter().partition(|it| it.1.kind == ProblemKind::Conflict);
+            match taken.as_slice() {
+                [(first, _), _, _, _, ..] => warnings.push(format!(
+                    "warning: {first} and {} more topics are not mirrored, because writable topics of \
+                     this cluster have their names; see `keld link describe {link}`, and on a former \
+                     primary run `keld link failback {link}`",
+                    taken.len() - 1
+                )),
+                _ => others.extend(taken),
+            }
+            for (topic, problem) in others {
                 warnings.push(format!("warning: {topic} is not mirrored: {}", problem.message));
             }
             let mut unconfirmed = status.partitions().filter(|it| it.confirmation_age.is_none());

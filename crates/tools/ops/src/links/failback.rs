@@ -110,7 +110,9 @@ pub async fn plan_failback(
             matches!(problem.kind, ProblemKind::Taken | ProblemKind::Conflict)
         });
         let taken = taken.map(|(name, _)| TopicName::new(name));
-        topics = taken.filter(|name| !mirrors.contains_key(name)).collect();
+        // The link may not have noticed a deletion yet.
+        let exists = |name: &TopicName| read_link_state::partition_count(admin, name).is_some();
+        topics = taken.filter(|name| !mirrors.contains_key(name) && exists(name)).collect();
     }
     if let Some((name, of)) = topics.iter().find_map(|name| Some((name, mirrors.get(name)?))) {
         return Err(Failure::failed(format!("{name} is already a mirror of link {of}")));
