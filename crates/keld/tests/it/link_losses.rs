@@ -93,6 +93,22 @@ fn a_log_that_is_empty_at_its_failback_gets_all_records_of_the_source() {
 }
 
 #[test]
+fn failback_saves_a_log_that_ends_at_the_sources_start() {
+    let dir = tempfile::tempdir().expect("temporary directory");
+    let (first, second) = mirrored(dir.path(), &[]);
+    run(&second, "link failover west");
+    ok(&first, "produce orders", "only-here\n");
+    ok(&second, "produce orders -X linger.ms=1000", "1000\n1001\n");
+    run(&second, "topic trim orders --to 101 --execute");
+
+    run(&first, &format!("link create home --from {} --topics orders", second.address));
+    run(&first, "link failback home orders");
+    wait_for(&vec![1001], || values(&first, "orders"));
+    let files = saved_files(&dir.path().join("source"));
+    assert!(files.iter().any(|file| dump(file).contains("only-here")), "{files:?}");
+}
+
+#[test]
 fn a_failback_to_the_same_source_lowers_every_local_group_to_the_divergence() {
     let dir = tempfile::tempdir().expect("temporary directory");
     let (source, mirror) = mirrored(dir.path(), &[]);

@@ -224,6 +224,13 @@ impl Fetcher {
 
     async fn append(&self, fetch: &PartitionFetch, data: PartitionData) {
         let records = data.records.and_then(|records| records.to_bytes()).unwrap_or_default();
+        let source_start = Offset::new(data.log_start_offset);
+        if let Some(diverging) = truncation::hidden_divergence(fetch, source_start, &records) {
+            if let Err(reason) = Box::pin(self.truncate(fetch, diverging, source_start)).await {
+                self.fail(fetch, &reason);
+            }
+            return;
+        }
         if let Err(reason) = self.check_tombstones(fetch, &records).await {
             return self.fail(fetch, &reason);
         }

@@ -9,6 +9,8 @@ use crate::links::{recorded_losses, saved_records};
 use keld_client::OffsetSpec;
 use keld_links::{MirrorLoss, has_epochs_of_mirrors, is_own_epoch};
 use keld_log::{EpochEndOffset, TruncationCause};
+use keld_record::BatchHeader;
+use keld_replication::MirrorPosition;
 use keld_types::{IsolationLevel, Offset};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,6 +29,23 @@ pub(super) fn may_skip(fetch: &PartitionFetch, start: Offset) -> bool {
         && position.log_start == position.fetch_offset
         && position.leader_epoch.times_mirrored() > 1
         && (Offset::ZERO..position.fetch_offset).contains(&start)
+}
+
+/// A divergence that the source cannot report, because its log `start`s where the failed-back one
+/// ends. It shows in a transaction that the source will never end, or in its first batch, `records`.
+pub(super) fn hidden_divergence(
+    fetch: &PartitionFetch,
+    start: Offset,
+    records: &[u8],
+) -> Option<EpochEndOffset> {
+    let MirrorPosition { fetch_offset, log_start, last_fetched_epoch, .. } = fetch.position;
+    if start != fetch_offset || log_start == fetch_offset || !ends_with_foreign_batch(fetch) {
+        return None;
+    }
+    let is_open = fetch.partition.with_log(|log| log.first_unstable_offset()).flatten().is_some();
+    let overlaps = BatchHeader::parse_stored(records).is_ok_and(|it| it.base_offset < start);
+    let leader_epoch = last_fetched_epoch.filter(|_| is_open || overlaps)?;
+    Some(EpochEndOffset { leader_epoch, end_offset: start })
 }
 
 impl Fetcher {
@@ -53,8 +72,10 @@ impl Fetcher {
 
         let is_failback = ends_with_foreign_batch(fetch);
         let cause = if is_failback { TruncationCause::Link } else { TruncationCause::Election };
-        // The logs may have diverged before the source's start, to which the mirror is then trimmed.
-        let from = if is_failback && target <= source_start { position.log_start } else { target };
+        // The logs may have diverged before the source's start, so the mirror keeps nothing. A trim
+        // would leave its open transactions.
+        let is_unverified = is_failback && target <= source_start;
+        let from = if is_unverified { position.log_start } else { target };
         // For other epochs, the offset sync asks the source where it took over.
         if is_failback && position.last_fetched_epoch.is_some_and(has_epochs_of_mirrors) {
             let at = partition.topic_partition();
@@ -70,7 +91,7 @@ impl Fetcher {
         }
 
         let saved = saved_records::save(&self.shared, &partition, (from, &position), cause).await?;
-        let work = move || partition.truncate_mirror(&position, target);
+        let work = move || partition.truncate_mirror(&position, target.min(from));
         let truncated = saved_records::remove_from_log(&self.shared, &fetch.partition, saved, work);
         if let Some(truncated) = truncated.await?.filter(|it| it.log_end < position.fetch_offset) {
             let note = format!(
