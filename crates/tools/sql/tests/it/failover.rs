@@ -28,7 +28,15 @@ fn serve(node: &TestNode) -> Child {
 
 impl Site {
     fn start(cluster_id: &str, shared: &str) -> Self {
-        let options = NodeOptions::default().with("keld.pipes.folders", shared);
+        // With an authorizer, pipes and views have owners.
+        let options = NodeOptions::default()
+            .with(
+                "authorizer.class.name",
+                "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+            )
+            .with("super.users", "User:ANONYMOUS")
+            .with("keld.pipes.enable", "true")
+            .with("keld.pipes.folders", shared);
         let mut node = TestNode::prepared(Broker::Keld, options).expect("a node");
         assert!(node.format(&["-t", cluster_id]).expect("formatted").0.success());
         node.start().expect("started");
@@ -124,7 +132,7 @@ fn a_view_keeps_its_state_through_a_failover_and_a_failback() {
     let mut standby = Site::start("c3FsLXN0YW5kYnktMDAwMQ", &shared);
     standby.stop_server();
     primary.run("topic create sales -p 2");
-    primary.run(&format!("pipe create archive from=sales sink=file sink.folder={shared}"));
+    primary.run(&format!("pipe create archive -c from=sales -c sink=file -c sink.folder={shared}"));
     primary.sell(100);
     primary.sql(&format!("create materialized view revenue as {QUERY}; wait for revenue"));
 
@@ -136,7 +144,7 @@ fn a_view_keeps_its_state_through_a_failover_and_a_failback() {
     ));
     let groups = primary.groups();
     eventually("the standby deletes the topics of the dropped view", || {
-        let topics = standby.run("topic list --internal");
+        let topics = standby.run("topic list --all");
         (topics.contains(&groups[0]) && !topics.contains(&former[0])).then_some(()).ok_or(topics)
     });
     let obstacle = standby.node.directory().join("sql").join("c3FsLXN0YW5kYnktMDAwMQ");

@@ -438,4 +438,9 @@ fn a_node_that_is_killed_in_a_replay_writes_each_corrected_record_once() {
 
     replay(&node, "fixed_pricing --execute").expect("it continues");
     assert_corrected(&[("the target", &|prefix| records(&node, &format!("{prefix}sales")))]);
+
+    drop(replay_until(&node, &format!("fixed_pricing {} --execute", days.second()), 2));
+    declare(&node, (FIXED, "pricing"), "from=orders to=@sales", &PRICING[..1]);
+    let error = replay(&node, "fixed_pricing --execute").expect_err("the output is outdated");
+    assert!(error.contains("has changed since the replay began"), "{error}");
 }
