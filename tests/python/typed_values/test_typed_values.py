@@ -637,11 +637,17 @@ class TypedValues(unittest.TestCase):
         for text, command in [
             ('{"card":"4111"}', ["produce", name, "--value-format", "auto"]),
             ("card\n4111\n", ["produce", name, "--format", "csv"]),
-            ("", ["pipe", "create", name, f"-cfrom={name}_in", f"-cto={name}", f"-cstep.1=convert {name}-value"]),
             ("", ["sql", f"CREATE MATERIALIZED VIEW {name}_view WITH (format = 'avro') AS SELECT card FROM {name}_in"]),
         ]:
             done = keld(*command, text=text, check=False)
             self.assertEqual((done.returncode != 0, "ENCRYPT rule `pii`" in done.stderr), (True, True), done)
+
+        # The pipe stops at its first record, which can be after the command has seen it run.
+        keld("pipe", "create", name, f"-cfrom={name}_in", f"-cto={name}", f"-cstep.1=convert {name}-value", check=False)
+        deadline = time.monotonic() + TIMEOUT_S
+        while "ENCRYPT rule `pii`" not in (described := keld("pipe", "describe", name, check=False).stdout):
+            self.assertLess(time.monotonic(), deadline, described)
+        self.assertIn("failed", described)
         self.assertEqual(printed(name), "")
 
     def test_a_search_decodes_each_record_and_fails_if_it_cannot(self):
