@@ -16,7 +16,9 @@ pub(super) fn check(visitor: &mut Visitor, target: &Target<'_>) {
     // The shared clusters have the same ID, and a link cannot mirror its own cluster.
     let node = alone("d2VzdC13ZXN0LXdlc3QtMQ");
     let (source, here) = (&target.other_bootstrap, node.bootstrap());
-    keld(source, &["topic", "create", "west-orders", "west-payments", "-p", "1"], "");
+    // A trim of a topic without retention is deliberate, and no loss.
+    let create = "topic create west-orders west-payments -p 1 -c retention.ms=86400000";
+    keld(source, &Vec::from_iter(create.split(' ')), "");
     keld(source, &["produce", "west-orders"], "from there");
     visitor.act("open", json!({ "url": format!("{}#/links", console(&node)) }));
     visitor.press("Create link");
