@@ -155,7 +155,7 @@ fn schema_registry_output_matches_the_docs() {
 
 #[test]
 fn replay_output_matches_the_docs() {
-    run_first_examples(Dev::start, &[("pipes/replay.md", "## What is replaced")]);
+    run_first_examples(Dev::start, &[("pipes/replay.md", "## Replaced output")]);
 }
 
 #[test]
