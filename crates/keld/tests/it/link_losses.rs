@@ -94,18 +94,38 @@ fn a_log_that_is_empty_at_its_failback_gets_all_records_of_the_source() {
 
 #[test]
 fn failback_saves_a_log_that_ends_at_the_sources_start() {
+    // The source starts inside a batch, or between two.
+    for batches in [&["1000\n1001\n"][..], &["1000\n", "1001\n"]] {
+        let dir = tempfile::tempdir().expect("temporary directory");
+        let (first, second) = mirrored(dir.path(), &[]);
+        run(&second, "link failover west");
+        ok(&first, "produce orders", "only-here\n");
+        for batch in batches {
+            ok(&second, "produce orders -X linger.ms=1000", batch);
+        }
+        run(&second, "topic trim orders --to 101 --execute");
+
+        run(&first, &format!("link create home --from {} --topics orders", second.address));
+        run(&first, "link failback home orders");
+        wait_for(&vec![1001], || values(&first, "orders"));
+        let files = saved_files(&dir.path().join("source"));
+        assert!(files.iter().any(|file| dump(file).contains("only-here")), "{files:?}");
+    }
+}
+
+#[test]
+fn a_trim_after_a_failback_leaves_no_copy() {
     let dir = tempfile::tempdir().expect("temporary directory");
     let (first, second) = mirrored(dir.path(), &[]);
     run(&second, "link failover west");
-    ok(&first, "produce orders", "only-here\n");
-    ok(&second, "produce orders -X linger.ms=1000", "1000\n1001\n");
-    run(&second, "topic trim orders --to 101 --execute");
-
     run(&first, &format!("link create home --from {} --topics orders", second.address));
     run(&first, "link failback home orders");
-    wait_for(&vec![1001], || values(&first, "orders"));
-    let files = saved_files(&dir.path().join("source"));
-    assert!(files.iter().any(|file| dump(file).contains("only-here")), "{files:?}");
+    let source_end = || link_json(&first, "describe home")["partitions"][0]["source_end"].clone();
+    wait_for(&json!(100), source_end);
+
+    run(&second, "topic trim orders --to 100 --execute");
+    wait_for(&vec![], || values(&first, "orders"));
+    assert_eq!(saved_files(&dir.path().join("source")), [] as [PathBuf; 0]);
 }
 
 #[test]

@@ -129,6 +129,17 @@ impl Partition {
         self.settings().throttled_following.contains(self.topic_partition().partition)
     }
 
+    /// Whether this follower of a mirror must be [reset](Self::reset_to_leader) instead of appending.
+    /// After a failback, its leader may have restarted at the end of this log. A trim would then keep
+    /// transactions that never end, and the leader's first batch may start below that end.
+    pub fn needs_restart(&self, asked: &FollowerPosition, fetched: &Fetched) -> bool {
+        fetched.log_start == asked.fetch_offset
+            && asked.last_fetched_epoch.is_some()
+            && self.settings().mirror.is_some()
+            && (fetched.starts_before(asked.fetch_offset)
+                || self.with_log(|log| log.first_unstable_offset()).flatten().is_some())
+    }
+
     /// Applies a leader's Fetch response to this follower's log. Returns `None` and does nothing if
     /// the leader, leader epoch or fetch offset has changed since the request.
     pub fn append_fetched(
@@ -253,6 +264,7 @@ impl Partition {
             let reason = format!("invalid offset range [{leader_start}, {leader_end})");
             return Err(state.refused(reason));
         }
+        let is_mirror = state.settings.mirror.is_some();
         let Some(log) = &mut state.log else { return Ok(None) };
         let log_end = log.log_end_offset();
         if asked.is_repair {
@@ -270,7 +282,7 @@ impl Partition {
         if leader_end < log_end {
             return self.cut_detached(state, leader_end, false).map(Some);
         }
-        if leader_start > log_end {
+        if leader_start > log_end || is_mirror && leader_start == log_end {
             return self.cut_detached(state, leader_start, true).map(Some);
         }
         Ok(Some(Truncated { log_end, is_below_high_watermark: false }))

@@ -8,7 +8,7 @@
 //! ```text
 //! begin_mirroring → mirror_position → Fetch → append_mirrored      records, or none
 //!                                           → truncate_mirror      the logs diverge
-//!                                           → restart_mirror       the source starts past the log end
+//!                                           → restart_mirror       the source has none of the records
 //! ```
 //!
 //! A transaction of this cluster can be open when its topic is marked as a mirror. Its marker is
@@ -166,15 +166,15 @@ impl Partition {
     }
 
     /// Empties the mirror partition's log and restarts it at `source_start`, the log start offset
-    /// in the source cluster. Used when that offset is past the mirror's log end. Returns `None` if
-    /// the partition's fetch position has changed since the fetch was sent. Blocks the thread.
+    /// in the source cluster. Returns `None` if the partition's fetch position has changed since the
+    /// fetch was sent. Blocks the thread.
     pub fn restart_mirror(
         &self,
         asked: &MirrorPosition,
         source_start: Offset,
     ) -> Result<Option<Truncated>, PartitionError> {
         let state = self.state();
-        if state.mirror_position() != Some(*asked) || source_start <= asked.fetch_offset {
+        if state.mirror_position() != Some(*asked) {
             return Ok(None);
         }
         self.truncate_as_leader(state, source_start, true)

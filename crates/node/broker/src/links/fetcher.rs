@@ -178,6 +178,7 @@ impl Fetcher {
     }
 
     async fn handle(&self, fetch: PartitionFetch, data: PartitionData) {
+        let source_start = Offset::new(data.log_start_offset);
         match data.error_code {
             // Without topic ids, a recreated topic looks like the loss of the whole log.
             ErrorCode::NONE
@@ -195,15 +196,14 @@ impl Fetcher {
                     leader_epoch: LeaderEpoch::new(data.diverging_epoch.epoch),
                     end_offset: Offset::new(data.diverging_epoch.end_offset),
                 };
-                let source_start = Offset::new(data.log_start_offset);
                 if let Err(reason) = Box::pin(self.truncate(&fetch, diverging, source_start)).await
                 {
                     self.fail(&fetch, &reason);
                 }
             }
-            ErrorCode::NONE if truncation::may_skip(&fetch, Offset::new(data.log_start_offset)) => {
-                let rewind = self.rewind(&fetch, Offset::new(data.log_start_offset));
-                if let Err(reason) = Box::pin(rewind).await {
+            ErrorCode::NONE if truncation::is_unverifiable(&fetch, source_start) => {
+                let restart = self.restart(&fetch, fetch.position.fetch_offset, source_start);
+                if let Err(reason) = Box::pin(restart).await {
                     self.fail(&fetch, &reason);
                 }
             }
@@ -224,13 +224,6 @@ impl Fetcher {
 
     async fn append(&self, fetch: &PartitionFetch, data: PartitionData) {
         let records = data.records.and_then(|records| records.to_bytes()).unwrap_or_default();
-        let source_start = Offset::new(data.log_start_offset);
-        if let Some(diverging) = truncation::hidden_divergence(fetch, source_start, &records) {
-            if let Err(reason) = Box::pin(self.truncate(fetch, diverging, source_start)).await {
-                self.fail(fetch, &reason);
-            }
-            return;
-        }
         if let Err(reason) = self.check_tombstones(fetch, &records).await {
             return self.fail(fetch, &reason);
         }

@@ -34,6 +34,8 @@ pub(super) struct PartitionFetch {
     /// Whether the mirror's log must be compared with the source leader's log before anything is
     /// appended or truncated.
     pub(super) needs_history_check: bool,
+    /// Whether the source has accepted this log's position since this broker leads it.
+    pub(super) is_verified: bool,
     /// Whether this leader began the mirror's log, and has not caught up yet.
     pub(super) is_first_copy: bool,
     /// The time since the mirror was last complete, or since its first copy began.
@@ -59,6 +61,7 @@ pub(super) struct PartitionFetchState {
     /// fetched.
     target: Result<FetchTarget, String>,
     is_history_checked: bool,
+    is_verified: bool,
     progress: Progress,
     bytes: u64,
     /// The reason why the mirror partition's last fetch from the source cluster failed. Empty if it
@@ -83,6 +86,7 @@ impl PartitionFetchState {
             partition,
             target: Err(String::new()),
             is_history_checked: false,
+            is_verified: false,
             progress: Progress::new(now),
             bytes: 0,
             failure: String::new(),
@@ -147,6 +151,7 @@ impl PartitionFetchState {
             leader: target.leader.clone(),
             position,
             needs_history_check: !self.is_history_checked,
+            is_verified: self.is_verified,
             is_first_copy: self.began_new.is_some() && lag.is_none(),
             behind_for: lag.or(self.began_new.map(|began| now.saturating_sub(began))),
         })
@@ -174,6 +179,7 @@ impl PartitionFetchState {
         self.bytes += u64::try_from(bytes).unwrap_or(0);
         if self.leader() == Some(leader) && self.is_history_checked {
             self.progress.fetched(now, leader.epoch, high_watermark);
+            self.is_verified = true;
             self.failures = 0;
             self.failure.clear();
         }

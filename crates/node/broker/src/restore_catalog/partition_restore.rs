@@ -295,7 +295,9 @@ impl Replay<'_> {
     /// Restarts the restored partition's empty log at offset `start`.
     async fn start_at(&self, start: Offset) -> Result<(), Problem> {
         let (position, partition) = (self.position()?, Arc::clone(self.partition));
-        self.parts.on_log(move || partition.restart_mirror(&position, start)).await?;
+        if start > position.fetch_offset {
+            self.parts.on_log(move || partition.restart_mirror(&position, start)).await?;
+        }
         Ok(())
     }
 

@@ -200,3 +200,20 @@ fn a_marker_written_before_following_is_truncated_with_the_rest() {
     assert_eq!(follow(&old.partition, &new.partition), Offset::new(2));
     assert_eq!(stored(&old.partition), stored(&new.partition));
 }
+
+#[test]
+fn a_follower_forgets_its_open_transaction_if_its_leader_restarts_at_its_end() {
+    let old = source(3);
+    open_transaction(&old.partition, 0);
+    old.partition.configure(crate::Settings { mirror: of_link(), ..settings(i64::MAX, 1) });
+    old.partition.apply(&registration(2, 2 * EPOCH.get(), 1, &[1, 2]));
+    let position = || old.partition.follower_position().unwrap().expect("it follows");
+    let end = position().fetch_offset;
+    let from = |log_start| Fetched { records: bytes::Bytes::new(), high_watermark: end, log_start };
+    assert!(!old.partition.needs_restart(&position(), &from(Offset::ZERO)));
+    assert!(old.partition.needs_restart(&position(), &from(end)));
+
+    old.partition.reset_to_leader(&position(), end, end).unwrap().expect("in time");
+    assert_eq!(old.partition.with_log(|log| log.first_unstable_offset()), Some(None));
+    assert!(!old.partition.needs_restart(&position(), &from(end)));
+}

@@ -9,7 +9,6 @@ use crate::links::{recorded_losses, saved_records};
 use keld_client::OffsetSpec;
 use keld_links::{MirrorLoss, has_epochs_of_mirrors, is_own_epoch};
 use keld_log::{EpochEndOffset, TruncationCause};
-use keld_record::BatchHeader;
 use keld_replication::MirrorPosition;
 use keld_types::{IsolationLevel, Offset};
 use std::collections::BTreeMap;
@@ -21,42 +20,23 @@ fn ends_with_foreign_batch(fetch: &PartitionFetch) -> bool {
     fetch.position.last_fetched_epoch.is_some_and(|it| it.times_mirrored() != source)
 }
 
-/// Whether the mirror would skip records from the source's log `start` on. A log that was empty at
-/// its failback has no leader epoch, so the source cannot say where the two have diverged.
-pub(super) fn may_skip(fetch: &PartitionFetch, start: Offset) -> bool {
-    let position = fetch.position;
-    position.last_fetched_epoch.is_none()
-        && position.log_start == position.fetch_offset
-        && position.leader_epoch.times_mirrored() > 1
-        && (Offset::ZERO..position.fetch_offset).contains(&start)
-}
-
-/// A divergence that the source cannot report, because its log `start`s where the failed-back one
-/// ends. It shows in a transaction that the source will never end, or in its first batch, `records`.
-pub(super) fn hidden_divergence(
-    fetch: &PartitionFetch,
-    start: Offset,
-    records: &[u8],
-) -> Option<EpochEndOffset> {
-    let MirrorPosition { fetch_offset, log_start, last_fetched_epoch, .. } = fetch.position;
-    if start != fetch_offset || log_start == fetch_offset || !ends_with_foreign_batch(fetch) {
-        return None;
+/// Whether the log has failed back, and the source cannot report where the two diverge: the source's
+/// log `start`s where this one ends, or this one is empty and has no leader epoch.
+pub(super) fn is_unverifiable(fetch: &PartitionFetch, start: Offset) -> bool {
+    let MirrorPosition { fetch_offset, log_start, last_fetched_epoch, leader_epoch } =
+        fetch.position;
+    match last_fetched_epoch {
+        _ if fetch.is_verified => false,
+        Some(_) => ends_with_foreign_batch(fetch) && start == fetch_offset,
+        None => {
+            leader_epoch.times_mirrored() > 1
+                && log_start == fetch_offset
+                && (Offset::ZERO..fetch_offset).contains(&start)
+        }
     }
-    let is_open = fetch.partition.with_log(|log| log.first_unstable_offset()).flatten().is_some();
-    let overlaps = BatchHeader::parse_stored(records).is_ok_and(|it| it.base_offset < start);
-    let leader_epoch = last_fetched_epoch.filter(|_| is_open || overlaps)?;
-    Some(EpochEndOffset { leader_epoch, end_offset: start })
 }
 
 impl Fetcher {
-    /// Moves an empty mirror back to the source's log `start`.
-    pub(super) async fn rewind(&self, fetch: &PartitionFetch, start: Offset) -> Result<(), String> {
-        let (partition, position) = (Arc::clone(&fetch.partition), fetch.position);
-        self.link.with(&partition, |followed| followed.diverged());
-        let work = move || partition.truncate_mirror(&position, start);
-        saved_records::remove_from_log(&self.shared, &fetch.partition, None, work).await.map(drop)
-    }
-
     /// Truncates the mirror where the source has reported a `diverging` epoch. `source_start` is the
     /// source's log start offset.
     pub(super) async fn truncate(
@@ -72,10 +52,6 @@ impl Fetcher {
 
         let is_failback = ends_with_foreign_batch(fetch);
         let cause = if is_failback { TruncationCause::Link } else { TruncationCause::Election };
-        // The logs may have diverged before the source's start, so the mirror keeps nothing. A trim
-        // would leave its open transactions.
-        let is_unverified = is_failback && target <= source_start;
-        let from = if is_unverified { position.log_start } else { target };
         // For other epochs, the offset sync asks the source where it took over.
         if is_failback && position.last_fetched_epoch.is_some_and(has_epochs_of_mirrors) {
             let at = partition.topic_partition();
@@ -83,15 +59,20 @@ impl Fetcher {
             recorded_losses::record(&self.shared, &at.topic, loss).await?;
         }
 
+        if is_failback && target <= source_start {
+            return self.restart(fetch, target, source_start).await;
+        }
+
         let compacted = partition.with_log(|log| log.compacted_end()).flatten();
-        if is_failback && target > source_start && compacted.is_some_and(|end| end > target) {
+        if is_failback && compacted.is_some_and(|end| end > target) {
             let at = partition.topic_partition();
             let loss = MirrorLoss::Compacted { partition: at.partition.get() };
             recorded_losses::record(&self.shared, &at.topic, loss).await?;
         }
 
-        let saved = saved_records::save(&self.shared, &partition, (from, &position), cause).await?;
-        let work = move || partition.truncate_mirror(&position, target.min(from));
+        let saved =
+            saved_records::save(&self.shared, &partition, (target, &position), cause).await?;
+        let work = move || partition.truncate_mirror(&position, target);
         let truncated = saved_records::remove_from_log(&self.shared, &fetch.partition, saved, work);
         if let Some(truncated) = truncated.await?.filter(|it| it.log_end < position.fetch_offset) {
             let note = format!(
@@ -130,11 +111,8 @@ impl Fetcher {
             };
             return self.truncate(fetch, diverging, Offset::NONE).await;
         }
-        if start > position.fetch_offset {
-            return self.restart(fetch, start).await;
-        }
-        if may_skip(fetch, start) {
-            return self.rewind(fetch, start).await;
+        if start > position.fetch_offset || is_unverifiable(fetch, start) {
+            return self.restart(fetch, position.fetch_offset, start).await;
         }
         Err(format!(
             "the source has offsets {start} to {end} and does not know the epoch of this mirror, \
@@ -144,34 +122,50 @@ impl Fetcher {
         ))
     }
 
-    /// Empties the mirror, and continues at the source's log `start`.
-    async fn restart(&self, fetch: &PartitionFetch, start: Offset) -> Result<(), String> {
+    /// Empties the mirror, and continues at the source's log `start`. The source has none of the
+    /// mirror's records, and the two logs can agree only below `shared_end`.
+    ///
+    /// A trim would not do, because it keeps the log's open transactions.
+    pub(super) async fn restart(
+        &self,
+        fetch: &PartitionFetch,
+        shared_end: Offset,
+        start: Offset,
+    ) -> Result<(), String> {
         let (partition, position) = (Arc::clone(&fetch.partition), fetch.position);
         self.link.with(&partition, |followed| followed.diverged());
 
         // Without retention, the source was trimmed on purpose, as a repartition topic is.
         let log = &partition.settings().log;
         let expires = log.delete && (log.retention_ms >= 0 || log.retention_bytes >= 0);
-        if expires && !fetch.is_first_copy {
+        if expires && shared_end < start && !fetch.is_first_copy {
             let at = partition.topic_partition();
-            let (from, to) = (position.fetch_offset.get(), start.get());
+            let (from, to) = (shared_end.get(), start.get());
             let loss = MirrorLoss::Expired { partition: at.partition.get(), from, to };
             recorded_losses::record(&self.shared, &at.topic, loss).await?;
         }
 
         let mut saved = None;
-        if ends_with_foreign_batch(fetch) && !fetch.is_first_copy {
+        let is_copy = fetch.is_verified && shared_end == position.fetch_offset;
+        if ends_with_foreign_batch(fetch) && !is_copy {
             let all = (position.log_start, &position);
             saved =
                 saved_records::save(&self.shared, &partition, all, TruncationCause::Link).await?;
         }
+        let note = match saved {
+            Some(_) => format!(
+                "the source has no records below {start} to compare, so the mirror restarted \
+                 there; `keld cluster health` lists the copy of its earlier records"
+            ),
+            None => format!(
+                "the source deleted its records below {start} before they were read, so the mirror \
+                 restarted there"
+            ),
+        };
+
         let work = move || partition.restart_mirror(&position, start);
         let restarted = saved_records::remove_from_log(&self.shared, &fetch.partition, saved, work);
         if restarted.await?.is_some() && position.fetch_offset > position.log_start {
-            let note = format!(
-                "the source deleted its records below {start} before they were read, so the mirror \
-                 restarted there"
-            );
             self.link.with(&fetch.partition, |followed| followed.truncated(note));
         }
         Ok(())

@@ -651,6 +651,10 @@ impl Task {
         data: PartitionData,
     ) {
         let fetched = request::fetched(data);
+        if partition.needs_restart(asked, &fetched) {
+            return Box::pin(self.restart(key, partition, *asked)).await;
+        }
+
         let result = if let Some(pool) = partition.fetched_pool(&fetched.records) {
             let replica = Arc::clone(partition);
             let position = *asked;

@@ -81,6 +81,19 @@ impl Task {
         }
     }
 
+    /// Empties the follower of a mirror whose leader starts where the follower ends.
+    pub(super) async fn restart(
+        &mut self,
+        key: &Key,
+        partition: &Arc<Partition>,
+        asked: FollowerPosition,
+    ) {
+        let held = Arc::clone(partition);
+        let work = move || held.reset_to_leader(&asked, asked.fetch_offset, asked.fetch_offset);
+        let cut = self.node_context.env.block("truncate", work).await;
+        self.after_truncation(key, partition, cut);
+    }
+
     pub(super) fn after_truncation(
         &mut self,
         key: &Key,
