@@ -11,9 +11,8 @@ use keld_pipes::Change;
 use keld_pipes::replay::{ReplayPlan, ReplayStage, ReplayTask, StageRole};
 use keld_record::Header;
 use keld_types::{GroupId, Offset, TopicName};
-use serde_json::Value;
+use serde_json::{Value, json};
 
-use super::keyed_rows::hash;
 use super::positions::{self, await_processed, await_stopped};
 use super::report::{Findings, pipe_failure, resume_command, resume_hint};
 use super::{comparison, tasks};
@@ -129,13 +128,16 @@ impl<'a> Execution<'a> {
         Ok(gaps)
     }
 
-    /// A hash of the first stage's current definition.
+    /// A checksum of the first stage's current definition. The plan stores it, so it must be the
+    /// same in every build.
     async fn definition(&self) -> Result<u64, Failure> {
-        if self.plan.stages[0].is_pipe() {
+        let definition = if self.plan.stages[0].is_pipe() {
             let state = Pipes::of(self.admin).state().await?;
-            return Ok(hash(state.pipes.get(self.name).map(|it| format!("{:?}", it.settings))));
-        }
-        Ok(hash(read_views(self.admin).await?.get(self.name).map(|it| it["revision"].to_string())))
+            json!(state.pipes.get(self.name).map(|it| &it.settings))
+        } else {
+            json!(read_views(self.admin).await?.get(self.name).map(|it| &it["revision"]))
+        };
+        Ok(crc_fast::crc32_iso_hdlc(definition.to_string().as_bytes()).into())
     }
 
     /// Ends the tasks, resumes the stages and removes the plan.
