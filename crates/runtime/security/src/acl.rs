@@ -24,6 +24,16 @@ pub use rules::{Action, AuthorizerConfig, CompiledAcls, Refusal, ResolvedPrincip
 
 /// The only valid resource name for [`ResourceType::Cluster`].
 pub const CLUSTER_NAME: &str = "kafka-cluster";
+
+/// Each of these makes a principal an administrator, because with it the principal can already act
+/// as any other user.
+pub const ADMIN_ACTIONS: [Action<'static>; 2] = {
+    let resource_type = ResourceType::Cluster;
+    [
+        Action { operation: AclOperation::Alter, resource_type, name: CLUSTER_NAME },
+        Action { operation: AclOperation::ClusterAction, resource_type, name: CLUSTER_NAME },
+    ]
+};
 /// The principal type of the groups that an identity provider's token lists for a user, as in
 /// `Group:name`.
 pub const GROUP: &str = "Group";

@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use keld_pipes::{
     Classes, CurrentGroups, EXPIRED_GROUPS, Login, Owner, OwnerGone, Ownership, Pipe, pipe_grants,
 };
-use keld_security::acl::{AclOperation, Action, CLUSTER_NAME, ResourceType};
+use keld_security::acl::{ADMIN_ACTIONS, AclOperation, Action, CLUSTER_NAME, ResourceType};
 use keld_types::Principal;
 use parking_lot::Mutex;
 
@@ -88,14 +88,7 @@ impl OwnerPermissions {
     pub(crate) fn is_administrators(&self) -> bool {
         let Some(authorizer) = &self.authorizer else { return true };
         self.users.iter().all(|(user, host)| {
-            [AclOperation::Alter, AclOperation::ClusterAction].into_iter().any(|operation| {
-                let resource_type = ResourceType::Cluster;
-                authorizer.allows(
-                    user,
-                    *host,
-                    Action { operation, resource_type, name: CLUSTER_NAME },
-                )
-            })
+            ADMIN_ACTIONS.into_iter().any(|action| authorizer.allows(user, *host, action))
         })
     }
 

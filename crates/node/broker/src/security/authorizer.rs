@@ -16,8 +16,8 @@ use keld_definitions::pipe_grants;
 use keld_metadata::{ClusterImage, LoadedDelta};
 use keld_net::ClaimedAddress;
 use keld_security::acl::{
-    Acl, AclOperation, Action, AuthorizerConfig, CLUSTER_NAME, CompiledAcls, ResolvedPrincipal,
-    ResourceType,
+    ADMIN_ACTIONS, Acl, AclOperation, Action, AuthorizerConfig, CLUSTER_NAME, CompiledAcls,
+    ResolvedPrincipal, ResourceType,
 };
 use keld_types::{Principal, TopicName};
 use keld_wire::ApiKey;
@@ -233,11 +233,9 @@ impl Access {
             && (!action.name.starts_with("__keld_") || self.allows_on_pipe_state(host, action))
     }
 
-    /// Whether the principal has `ALTER` or `CLUSTER_ACTION` on the cluster. With either, it can
-    /// already act as any other user.
+    /// Whether the principal may perform one of the [`ADMIN_ACTIONS`].
     pub(crate) fn is_admin(&self, host: IpAddr) -> bool {
-        let operations = [AclOperation::Alter, AclOperation::ClusterAction];
-        operations.into_iter().any(|operation| self.allows(host, on_cluster(operation)))
+        ADMIN_ACTIONS.into_iter().any(|action| self.allows(host, action))
     }
 
     /// Whether the principal may see the secrets of all pipes.
