@@ -327,7 +327,7 @@ impl State {
 
     /// Adds appended batches to the in-memory cache that serves caught-up consumers.
     pub(crate) fn note_appended(&mut self, batches: &[Validated]) {
-        if let Some(log) = &mut self.log {
+        if let Some(log) = &self.log {
             self.tail.push(log, batches);
         }
     }

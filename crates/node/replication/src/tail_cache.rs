@@ -14,10 +14,10 @@
 //! - All caches share the budget of [`TailCaches`], with LRU eviction.
 //! - Unsent responses copied from caches have a second budget of the same size, however many
 //!   consumers stall. Beyond it, responses are file ranges.
+//! - It holds no file, which would keep a deleted segment on the disk.
 //! - Lagging consumers never use the cache.
 
 use bytes::Bytes;
-use keld_env::File;
 use keld_log::{EndMark, FetchData, FileRange, PartitionLog, ReadBounds};
 use keld_record::Validated;
 use keld_types::Offset;
@@ -97,7 +97,6 @@ struct CachedBatches {
     /// Where the log ended after the last cached batch was appended, or `None` if the cache is
     /// empty. Reads bypass the cache once the log ends anywhere else.
     end: Option<EndMark>,
-    file: Option<Arc<dyn File>>,
     /// The most recent record batches of the log, in offset order and without gaps. The last one is
     /// the batch that ended the log when the cache was last updated.
     batches: VecDeque<Batch>,
@@ -244,7 +243,7 @@ impl TailCache {
 
     /// Adds `batches`, which were just appended to `log`, to the partition's cache of recent
     /// batches.
-    pub(crate) fn push(&mut self, log: &mut PartitionLog, batches: &[Validated]) {
+    pub(crate) fn push(&mut self, log: &PartitionLog, batches: &[Validated]) {
         let Some(slot) = &self.slot else { return };
         let mut kept = slot.kept();
         if !kept.push(log, batches) {
@@ -288,13 +287,12 @@ impl CachedBatches {
     /// Adds newly appended batches to the partition's cache of recent batches. Returns `false` if
     /// the cache should be dropped, for example because too many bytes were appended since it was
     /// last read.
-    fn push(&mut self, log: &mut PartitionLog, batches: &[Validated]) -> bool {
+    fn push(&mut self, log: &PartitionLog, batches: &[Validated]) -> bool {
         let size = batches.iter().map(|batch| batch.header.size()).sum();
         let end = log.end_mark();
         let goes_on = self.end.is_some_and(|earlier| end.follows(&earlier, size));
         if !goes_on {
             *self = Self { counted: self.counted, unread: self.unread, ..Self::default() };
-            self.file = log.active_segment_file().ok();
         }
         self.unread += size as u64;
         if self.unread > SPAN_BYTES {
@@ -376,7 +374,7 @@ impl CachedBatches {
             data.bytes = Some(copy_out(&self.bytes, start, copied));
             return Some(TailRead { data, end: behind });
         }
-        let file = Arc::clone(self.file.as_ref()?);
+        let file = log.active_segment_file()?;
         data.ranges.push(FileRange { file, position: batch.position, length });
         Some(TailRead { data, end: behind })
     }

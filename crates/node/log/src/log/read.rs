@@ -143,10 +143,9 @@ impl PartitionLog {
         }
     }
 
-    /// Returns the active segment's file for reading.
-    pub fn active_segment_file(&mut self) -> Result<Arc<dyn File>, LogError> {
-        let file = self.active_log()?;
-        Ok(self.reported_segment(file, self.active_base()))
+    /// The active segment's file, if it is open. A failed read of it takes the directory offline.
+    pub fn active_segment_file(&self) -> Option<Arc<dyn File>> {
+        Some(self.reported_segment(self.active_file.get()?, self.active_base()))
     }
 
     /// Checks that the log is usable and that `offset` is in range and not damaged, as
