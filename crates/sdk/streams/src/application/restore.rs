@@ -49,6 +49,20 @@ fn log_id(topic: &TopicMetadata) -> [u8; 16] {
     (u128::from_be_bytes(*topic.id.uuid().as_bytes()) ^ failbacks).to_be_bytes()
 }
 
+/// Whether a restore can continue from `snapshot`. The changelog has the ID `topic` and ends at
+/// `end`, and its mirrored records end at `mirrored_end`.
+fn is_usable(
+    snapshot: &Snapshot,
+    topic: [u8; 16],
+    (end, mirrored_end): (Offset, Option<Offset>),
+    now_ms: i64,
+) -> bool {
+    snapshot.topic == topic
+        && snapshot.offset <= end.get()
+        && snapshot.mirrored_end <= mirrored_end.map(Offset::get)
+        && (0..SNAPSHOT_AGE_MAX_MS).contains(&now_ms.saturating_sub(snapshot.wall_ms))
+}
+
 /// The restore progress of one store's changelog partition.
 #[derive(Debug)]
 struct ChangelogProgress {
@@ -260,33 +274,26 @@ impl Restorer {
     /// Opens the on-disk storage of the state store `id`, and returns the snapshot from which its
     /// restore can continue.
     ///
-    /// `topic` and `end` are the topic ID and the end offset of the store's changelog. If the
+    /// `topic` and `ends` describe the store's changelog, as for [`is_usable`]. If the
     /// stored snapshot is not usable with that changelog, the storage is cleared and the result is
     /// `None`.
     fn open(
         &mut self,
         id: StoreId,
         topic: [u8; 16],
-        (end, mirrored_end): (Offset, Option<Offset>),
+        ends: (Offset, Option<Offset>),
     ) -> Result<Option<Snapshot>, ApplicationError> {
         let Some(state_db) = &self.process.state_db else { return Ok(None) };
         let plan = &self.process.layout.plan.stores[id.0];
         let name = self.process.keyspace_name(id, self.at);
         let now = self.process.env.clock.wall_ms();
-        let is_of_use = |snapshot: &Snapshot| {
-            let age = now.saturating_sub(snapshot.wall_ms);
-            snapshot.topic == topic
-                && snapshot.offset <= end.get()
-                && snapshot.mirrored_end <= mirrored_end.map(Offset::get)
-                && (0..SNAPSHOT_AGE_MAX_MS).contains(&age)
-        };
         // No record of a standby cluster reads the store.
         let is_read = !self.process.settings.is_standby_cluster;
         let bytes_max = if is_read { self.process.bytes_per_task() } else { 0 };
         let kind = plan.shape.kind;
         let store = self.task.state_mut().store_mut(id);
         let found = state_db.keyspace(&name, kind).and_then(|keyspace| {
-            let snapshot = keyspace.snapshot()?.filter(is_of_use);
+            let snapshot = keyspace.snapshot()?.filter(|it| is_usable(it, topic, ends, now));
             if let Some(snapshot) = &snapshot {
                 store.open(keyspace, Some(snapshot), bytes_max)?;
             }
@@ -476,5 +483,26 @@ impl Restorer {
             self.process.settings.listener.notify(&event);
             self.read().await?;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_copy_is_void_if_a_failover_has_truncated_the_mirror_before_its_end() {
+        // The changelog has grown past the snapshot again, so its end does not show a truncation.
+        let survives = |stored: Option<i64>, found: Option<i64>| {
+            let snapshot = Snapshot { offset: 40, mirrored_end: stored, ..Snapshot::default() };
+            is_usable(&snapshot, snapshot.topic, (Offset::new(90), found.map(Offset::new)), 0)
+        };
+
+        assert!(survives(Some(50), Some(50)) && survives(Some(50), Some(60)));
+        assert!(!survives(Some(50), Some(30)), "it has records that the changelog has lost");
+        assert!(!survives(Some(50), Some(49)), "its last transaction has lost its commit marker");
+        assert!(!survives(Some(50), None), "the changelog is not the mirror that it has copied");
+        assert!(survives(None, Some(30)), "a task has saved it after the failover");
+        assert!(survives(None, None));
     }
 }

@@ -313,7 +313,7 @@ fn the_snapshot_timestamp_of_an_idle_store_is_renewed_periodically() {
     let due = 5 + state_db::RENEWAL_MS;
     for (wall_ms, dated) in [(5, 5), (due - 1, 5), (due, due), (due + 1, due)] {
         let (keyspace, changes, counters) = store.unsaved(AfterSave::OnDiskOnly).expect("a drawer");
-        let snapshot = Snapshot { wall_ms, counters, ..Snapshot::default() };
+        let snapshot = Snapshot { wall_ms, counters, mirrored_end: Some(7), ..Snapshot::default() };
         keyspace.write(changes, &snapshot, || ()).expect("written");
         assert_eq!(keyspace.snapshot(), Ok(Some(Snapshot { wall_ms: dated, ..snapshot })));
     }
