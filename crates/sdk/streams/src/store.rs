@@ -298,6 +298,9 @@ impl Store {
             }
             if let Some(time) = self.shape.kind.time_of(key, time) {
                 counters.latest = counters.latest.max(time);
+                if let Some(keyspace) = &self.keyspace {
+                    keyspace.note_restored(time);
+                }
             }
         }
         self.counters_before = self.counters;

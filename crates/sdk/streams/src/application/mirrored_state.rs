@@ -6,7 +6,7 @@ use super::restore::Restorer;
 use super::topic_layout::TaskId;
 use super::{ApplicationError, changelog_reader};
 use crate::task_state::StoreId;
-use keld_client::{Admin, Client, ListedOffset, OffsetSpec};
+use keld_client::{Admin, Client, OffsetSpec};
 use keld_transport::timer;
 use keld_types::{IsolationLevel, Offset, PartitionIndex, TopicPartition};
 use std::collections::BTreeMap;
@@ -25,22 +25,19 @@ struct Follower {
     client: Client,
     /// The offsets up to which the stores are on disk.
     copied: BTreeMap<TopicPartition, Offset>,
-    /// One record of each changelog whose entries expire.
-    samples: BTreeMap<TopicPartition, ListedOffset>,
 }
 
 /// Copies all stores in rounds, until the process stops.
 pub(super) async fn follow(process: Arc<Process>, client: Client) -> Result<(), ApplicationError> {
     let clock = Arc::clone(&process.env.clock);
     let mut renew_at = clock.monotonic() + RENEWAL_INTERVAL;
-    let mut follower =
-        Follower { process, client, copied: BTreeMap::new(), samples: BTreeMap::new() };
+    let mut follower = Follower { process, client, copied: BTreeMap::new() };
     while !follower.process.is_stopping() {
         Box::pin(follower.copy_changes()).await?;
         if clock.monotonic() >= renew_at {
             renew_at = clock.monotonic() + RENEWAL_INTERVAL;
-            follower.copied.clear();
             Box::pin(follower.expire_entries()).await?;
+            follower.copied.clear();
         }
         let next = clock.monotonic() + ROUND_INTERVAL;
         timer::until(&*clock, next, follower.process.call(0)).await.ok();
@@ -99,37 +96,25 @@ impl Follower {
         Ok(())
     }
 
-    /// No changelog record says that an entry has expired. But the source trims only records whose
-    /// time has expired, so a sampled record that is gone shows such a time.
-    async fn expire_entries(&mut self) -> Result<(), ApplicationError> {
+    /// No changelog record says that an entry has expired, but the source trims the records of such
+    /// entries. Only the changelogs in `copied` are known to exist.
+    async fn expire_entries(&self) -> Result<(), ApplicationError> {
         let Some(state_db) = &self.process.state_db else { return Ok(()) };
+        let wanted = self.copied.keys().map(|log| (log.clone(), OffsetSpec::Earliest)).collect();
         let admin = Admin::new(self.client.clone());
+        let starts = admin.list_offsets(&wanted, IsolationLevel::ReadCommitted).await?;
+
         for (task, logs) in self.tasks() {
             for (store, log) in logs {
                 let kind = self.process.layout.plan.stores[store.0].shape.kind;
-                if kind.retention().is_none() {
-                    continue;
+                if kind.retention().is_some()
+                    && let Some(Ok(start)) = starts.get(&log)
+                {
+                    state_db
+                        .keyspace(&self.process.keyspace_name(store, task), kind)
+                        .and_then(|keyspace| keyspace.expire_trimmed(start.offset.get()))
+                        .map_err(|error| ApplicationError::Directory(error.to_string()))?;
                 }
-                let list = async |spec: OffsetSpec| {
-                    let wanted = [(log.clone(), spec)].into();
-                    let listed = admin.list_offsets(&wanted, IsolationLevel::ReadCommitted).await;
-                    listed.map(|mut it| it.remove(&log).and_then(Result::ok))
-                };
-
-                if let Some(sample) = self.samples.get(&log) {
-                    if list(OffsetSpec::Earliest).await?.is_none_or(|it| it.offset <= sample.offset)
-                    {
-                        continue;
-                    }
-                    let keyspace =
-                        state_db.keyspace(&self.process.keyspace_name(store, task), kind);
-                    let failed = |error: crate::store::DiskError| error.to_string();
-                    let keyspace = keyspace.map_err(failed).map_err(ApplicationError::Directory)?;
-                    keyspace.set_horizon(sample.timestamp);
-                }
-                let newest = list(OffsetSpec::MaxTimestamp).await?;
-                let newest = newest.filter(|it| it.offset >= Offset::ZERO);
-                self.samples.extend(newest.map(|it| (log.clone(), it)));
             }
         }
         Ok(())

@@ -102,10 +102,28 @@ impl Snapshot {
     }
 }
 
-/// For each state store, the earliest timestamp that has not expired. LSM compaction drops older
-/// entries.
+/// The expiry of one state store's entries on disk.
+#[derive(Debug)]
+struct Horizon {
+    /// The earliest timestamp that has not expired. LSM compaction drops older entries.
+    time: AtomicI64,
+    /// The earliest timestamp of the entries that were restored from the changelog offset
+    /// `restored_from` on. It is `i64::MIN` at first, because an earlier process may have restored
+    /// any entry.
+    oldest_restored: AtomicI64,
+    restored_from: AtomicI64,
+}
+
+impl Default for Horizon {
+    fn default() -> Self {
+        let unknown = || AtomicI64::new(i64::MIN);
+        Self { time: unknown(), oldest_restored: unknown(), restored_from: unknown() }
+    }
+}
+
+/// The kind and the horizon of each state store, by the name of its keyspace.
 #[derive(Debug, Default)]
-struct Horizons(Mutex<BTreeMap<String, (Kind, Arc<AtomicI64>)>>);
+struct Horizons(Mutex<BTreeMap<String, (Kind, Arc<Horizon>)>>);
 
 /// The embedded database that holds all on-disk state of one process.
 pub(crate) struct StateDb {
@@ -194,7 +212,7 @@ impl StateDb {
     pub(crate) fn keyspace(&self, name: &str, kind: Kind) -> Result<Keyspace, DiskError> {
         let horizon = {
             let mut horizons = self.horizons.0.lock();
-            let new = || (kind, Arc::new(AtomicI64::new(i64::MIN)));
+            let new = || (kind, Arc::new(Horizon::default()));
             Arc::clone(&horizons.entry(name.to_owned()).or_insert_with(new).1)
         };
         let keyspace = self.database.keyspace(name, || {
@@ -229,7 +247,7 @@ impl StateDb {
 pub(crate) struct Keyspace {
     keyspace: fjall::Keyspace,
     kind: Kind,
-    horizon: Arc<AtomicI64>,
+    horizon: Arc<Horizon>,
     compaction: Arc<CompactionGate>,
 }
 
@@ -250,7 +268,31 @@ impl Keyspace {
     /// Sets the earliest timestamp that has not expired. Older entries are hidden from reads and
     /// dropped by LSM compaction.
     pub(crate) fn set_horizon(&self, horizon: i64) {
-        self.horizon.store(horizon, Ordering::Relaxed);
+        self.horizon.time.store(horizon, Ordering::Relaxed);
+    }
+
+    /// Keeps a restored entry with the timestamp `time` from expiring. Call it before the entry is
+    /// written, because that write can start an LSM compaction.
+    pub(super) fn note_restored(&self, time: i64) {
+        self.horizon.time.fetch_min(time, Ordering::Relaxed);
+        self.horizon.oldest_restored.fetch_min(time, Ordering::Relaxed);
+    }
+
+    /// Expires the entries that are older than every entry of a changelog that starts at
+    /// `log_start`. It is for a store that is only restored, and so does not know its stream time.
+    /// No restore may be running.
+    ///
+    /// The timestamp of a record before `log_start` would not be safe: a trim also passes the
+    /// offsets of a live window's earlier values, once compaction has removed them.
+    pub(crate) fn expire_trimmed(&self, log_start: i64) -> Result<(), DiskError> {
+        let Horizon { oldest_restored, restored_from, .. } = &*self.horizon;
+        if log_start >= restored_from.load(Ordering::Relaxed)
+            && let Some(snapshot) = self.snapshot()?
+        {
+            restored_from.store(snapshot.offset, Ordering::Relaxed);
+            self.set_horizon(oldest_restored.swap(i64::MAX, Ordering::Relaxed));
+        }
+        Ok(())
     }
 
     pub(super) fn get(&self, key: &[u8]) -> Result<Option<Entry>, DiskError> {
@@ -278,7 +320,7 @@ impl Keyspace {
 
     fn is_young(&self, key: &[u8], entry: &Entry) -> bool {
         let time = self.kind.time_of(key, entry.time);
-        time.is_none_or(|time| time >= self.horizon.load(Ordering::Relaxed))
+        time.is_none_or(|time| time >= self.horizon.time.load(Ordering::Relaxed))
     }
 
     /// Writes a state store's `changes` to disk, together with `snapshot`, which records the
@@ -364,7 +406,7 @@ impl Factory for RetentionFilterFactory {
             .0
             .lock()
             .get(&self.name)
-            .map(|(kind, horizon)| (*kind, horizon.load(Ordering::Relaxed)));
+            .map(|(kind, horizon)| (*kind, horizon.time.load(Ordering::Relaxed)));
         Box::new(RetentionFilter { known, to_ask: Some(Arc::clone(&self.compaction)) })
     }
 }

@@ -321,6 +321,42 @@ fn the_snapshot_timestamp_of_an_idle_store_is_renewed_periodically() {
 }
 
 #[test]
+fn the_copy_of_a_mirror_drops_only_the_windows_that_its_changelog_has_lost() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let state_db = StateDb::open(&OsDisk, folder.path(), CACHES).expect("it opens");
+    let kind = Kind::Windows { retention: 10 };
+    let mut offset = 0;
+    let mut copy = |starts: &[i64]| {
+        let mut store = with_keyspace(&state_db, kind);
+        for &start in starts {
+            store.restore(&window_key(b"a", start, 0), Some((start + 5, &b"1"[..])));
+            offset += 1;
+        }
+        let (keyspace, changes, _) = store.unsaved(AfterSave::OnDiskOnly).expect("a keyspace");
+        let snapshot = Snapshot { offset, ..Snapshot::default() };
+        keyspace.write(changes, &snapshot, || ()).expect("written");
+    };
+    let keyspace = state_db.keyspace("a-0", kind).expect("a keyspace");
+    let windows_at = |log_start: i64| -> Vec<i64> {
+        keyspace.expire_trimmed(log_start).expect("readable");
+        let keys = keyspace.range(&[], KEYS_END).map(|it| it.expect("readable").0);
+        keys.map(|key| window_of(&key).expect("a window").1).collect()
+    };
+
+    copy(&[0, 10]);
+    assert_eq!(windows_at(0), [0, 10]);
+    copy(&[10, 20]);
+    assert_eq!(windows_at(0), [0, 10, 20]);
+    // The record at offset 1 is gone, but its window has a later one.
+    assert_eq!(windows_at(2), [10, 20]);
+
+    copy(&[20]);
+    assert_eq!(windows_at(4), [20]);
+    copy(&[15]);
+    assert_eq!(windows_at(4), [15, 20], "a late record opens an earlier window");
+}
+
+#[test]
 fn corrupt_files_are_an_error_or_discarded() {
     let folder = tempfile::tempdir().expect("a folder");
     let kind = Kind::Keys { kept: None };
