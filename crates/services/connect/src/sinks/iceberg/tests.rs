@@ -9,8 +9,11 @@ use keld_client::{Client, ClientConfig, parse_addresses};
 use keld_config::SslOptions;
 use keld_env::Env;
 use keld_env::os::OsRuntime;
-use keld_pipes::{Item, Payload, Pipe};
-use keld_tables::{Commit, CommitContext, Table, TableChange};
+use keld_pipes::{Item, Payload, Pipe, TopicOrigin};
+use keld_tables::{
+    Commit, CommitContext, DataFile, FileRewriter, Projection, RecordPositions, Table, TableChange,
+    record_rows,
+};
 use keld_types::{Offset, PartitionIndex, TopicPartition};
 use serde_json::{Value, json};
 
@@ -23,6 +26,7 @@ use super::storage::CommitOutcome;
 use crate::connector_traits::{Batch, Sink as _};
 use crate::ordered_sink::{OrderedBatch, OrderedSink as _};
 use crate::pipe_error::PipeError;
+use crate::sink_positions::TopicOrigins;
 use crate::worker_context::AllowedDirectories;
 
 async fn settings(env: &Env, root: &Path, lines: &str) -> Result<Settings, PipeError> {
@@ -223,6 +227,85 @@ fn a_rolled_back_table_gets_the_undone_records_again() {
         sink.assign(&partition, "id".to_owned(), 1, "id 2").await.expect("assigned");
         let review = sink.review().await.expect("reviewed");
         assert_eq!((review.rewinds, review.warning), (vec![(partition, Offset::new(1))], None));
+    });
+}
+
+/// Merges all data files into one with another engine's kind of name.
+async fn compact_as_another_engine(writer: &mut Catalog) {
+    let table = writer.current().await.expect("loaded");
+    let mut change = TableChange::new(&table).expect("supported");
+    let mut rewriter = FileRewriter::new(table.schema(), table.schema()).expect("supported");
+    for file in table.data_files() {
+        let parts = writer.store.fetch(file, &Projection::all(table.schema())).await.expect("read");
+        rewriter.add(file, &parts, &[]).expect("copied");
+        change.removed.insert(file.path.clone());
+    }
+
+    let mut merged = rewriter.finish(table.location(), "a").expect("encoded").expect("rows");
+    merged.file.path = format!("{}/data/00000-0-4c2.parquet", table.location());
+    writer.store.put_all([merged], &mut change.added).await.expect("written");
+    assert_eq!(writer.commit(change).await, Ok(true));
+}
+
+/// The sorted partitions and offsets of the rows in `files`.
+async fn positions(writer: &Catalog, table: &Table, files: &[DataFile]) -> Vec<(i32, i64)> {
+    let projection = RecordPositions::projection(table.schema()).expect("the columns");
+    let mut positions = Vec::new();
+    for file in files {
+        let parts = writer.store.fetch(file, &projection).await.expect("read");
+        let rows = record_rows(&parts, &projection, |_, (partition, offset, _)| {
+            positions.push((partition, offset));
+            true
+        });
+        rows.expect("decoded");
+    }
+    positions.sort_unstable();
+    positions
+}
+
+#[test]
+fn a_takeover_finds_the_rows_after_the_cut_in_a_file_that_another_engine_has_compacted() {
+    with_writers(|mut writer, _, directory| async move {
+        let client = Client::lazy(writer.settings.env.clone(), ClientConfig::new(Vec::new()));
+        let partitions = [0, 1].map(|index| {
+            TopicPartition::new("t".parse().expect("a name"), PartitionIndex::new(index))
+        });
+        let mut primary = TableSink::new(client.clone(), Arc::clone(&writer.settings));
+        for partition in &partitions {
+            primary.assign(partition, "a".to_owned(), 2, "").await.expect("assigned");
+            for offset in 0..3 {
+                let batch = batch_of(partition, Item { offset, ..Item::default() });
+                primary.write(&batch).await.expect("buffered");
+            }
+        }
+        primary.settle(false).await.expect("settled");
+        primary.settle(true).await.expect("committed");
+        compact_as_another_engine(&mut writer).await;
+
+        // The takeover of partition 0 rewrites the file, under a name that tells of no partition 1.
+        let origin = TopicOrigin::new("b".to_owned(), "a".to_owned(), vec![2, 1], None);
+        let mirrors = [("t".to_owned(), origin)].into();
+        let mut standby = TableSink::new(client, Arc::clone(&writer.settings));
+        standby.origins = Arc::new(TopicOrigins { mirrors, ..TopicOrigins::default() });
+        for partition in &partitions {
+            standby.assign(partition, "b".to_owned(), 2, "").await.expect("assigned");
+        }
+
+        let table = writer.current().await.expect("loaded");
+        let kept: Vec<DataFile> = table.data_files().cloned().collect();
+        assert_eq!(positions(&writer, &table, &kept).await, [(0, 0), (0, 1), (1, 0)]);
+        let notes = ["keld.p.0", "keld.p.1"].map(|name| table.property(name));
+        assert_eq!(notes, [Some("b 2"), Some("b 1")]);
+
+        let mut lost = Vec::new();
+        for entry in std::fs::read_dir(directory.join("lost/data")).expect("a directory") {
+            let entry = entry.expect("an entry");
+            let mut file = kept[0].clone();
+            file.path = entry.path().display().to_string();
+            file.bytes = i64::try_from(entry.metadata().expect("a file").len()).expect("a size");
+            lost.push(file);
+        }
+        assert_eq!(positions(&writer, &table, &lost).await, [(0, 2), (1, 1), (1, 2)]);
     });
 }
 
