@@ -15,11 +15,11 @@ use crate::parquet_reader::{FileParts, Projection};
 pub struct RecordPositions(pub BTreeSet<(i32, i64, i64)>);
 
 impl RecordPositions {
-    /// The columns that [`record_rows`] reads, or `None` if the table lacks one.
+    /// The columns that [`record_rows`] reads, or `None` if the table has no partitions or offsets.
     pub fn projection(schema: &Schema) -> Option<Projection> {
-        let names = [partition_column(schema), OFFSET, TIME];
-        let fields = names.into_iter().map(|name| schema.find(name).cloned());
-        Some(Projection { fields: fields.collect::<Option<_>>()?, rows: None })
+        let partition = schema.find(partition_column(schema))?;
+        let fields = [partition, schema.find(OFFSET)?].into_iter().chain(schema.find(TIME));
+        Some(Projection { fields: fields.cloned().collect(), rows: None })
     }
 
     /// Whether `file` may have a row of these records.
@@ -39,16 +39,21 @@ pub fn record_offsets(file: &DataFile) -> Option<OffsetRange> {
 }
 
 /// The sorted positions of the rows of a data file whose partition, offset and timestamp are wanted.
+/// A row has no timestamp if another engine has dropped that column.
 pub fn record_rows(
     file: &FileParts,
     projection: &Projection,
-    mut is_wanted: impl FnMut(u32, (i32, i64, i64)) -> bool,
+    mut is_wanted: impl FnMut(u32, (i32, i64, Option<i64>)) -> bool,
 ) -> Result<Vec<u32>, TableError> {
     let mut rows = Vec::new();
     file.read(projection, &mut |position, values| {
-        if let [Datum::Long(partition), Datum::Long(offset), Datum::Long(time_us)] = values[..]
+        let time_ms = match values.get(2) {
+            Some(Datum::Long(time_us)) => Some(time_us.div_euclid(1000)),
+            _ => None,
+        };
+        if let [Datum::Long(partition), Datum::Long(offset), ..] = values[..]
             && let Ok(partition) = i32::try_from(partition)
-            && is_wanted(position, (partition, offset, time_us.div_euclid(1000)))
+            && is_wanted(position, (partition, offset, time_ms))
         {
             rows.push(position);
         }

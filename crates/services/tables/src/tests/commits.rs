@@ -5,7 +5,9 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 
 use super::{LOCATION, MemoryTable, record, rules};
-use crate::{CommitError, Evolution, Layout, Mode, Record, Table, TableChange};
+use crate::{
+    CommitError, Evolution, Layout, Mode, Record, RecordPositions, Table, TableChange, record_rows,
+};
 
 #[test]
 fn compaction_and_expiry_keep_every_row() {
@@ -187,4 +189,16 @@ fn a_table_of_an_earlier_release_keeps_its_columns_and_is_compacted() {
     }
     let renamed = schema.with_renamed("_partition", "_topic_partition").expect("renamed");
     assert_eq!(renamed.find("_topic_partition").map(|it| it.id), Some(1));
+}
+
+#[test]
+fn a_row_is_found_by_its_offset_after_the_time_column_was_dropped() {
+    let mut memory = MemoryTable::new(rules(Mode::Append));
+    assert!(memory.append(&[r#"{"id":1}"#, r#"{"id":2}"#]).is_empty());
+    let mut schema = memory.table.schema().clone();
+    schema.fields.retain(|it| it.name != "_time");
+
+    let projection = RecordPositions::projection(&schema).expect("the other columns");
+    let parts = memory.fetch(memory.table.data_files().next().expect("a file"), &projection);
+    assert_eq!(record_rows(&parts, &projection, |_, it| it == (0, 2, None)), Ok(vec![1]));
 }

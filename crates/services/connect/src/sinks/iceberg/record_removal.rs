@@ -51,7 +51,11 @@ impl Compactor<'_> {
         for file in files {
             let parts = self.catalog.store.fetch(&file, &projection).await?;
             let (wanted, projection) = (Arc::clone(records), projection.clone());
-            let search = move || record_rows(&parts, &projection, |_, it| wanted.0.contains(&it));
+            let search = move || {
+                record_rows(&parts, &projection, |_, (partition, offset, time_ms)| {
+                    time_ms.is_some_and(|ms| wanted.0.contains(&(partition, offset, ms)))
+                })
+            };
             let rows = self.catalog.settings.compute(search).await??;
             if !rows.is_empty() {
                 self.rewrite_without(std::slice::from_ref(&file), &rows, &mut change).await??;
