@@ -10,8 +10,11 @@ use jiff::{Timestamp, ZonedDateTime};
 use crate::command_error::Failure;
 
 /// The smallest number without a unit that is accepted as a time in epoch milliseconds. A smaller
-/// number is assumed to be a duration whose unit the user forgot.
+/// number is assumed to be in epoch seconds, or a duration whose unit the user forgot.
 const MILLISECONDS_MIN: i64 = 100_000_000_000;
+
+/// The same time in epoch seconds. As a duration, it would be three years even in seconds.
+const SECONDS_MIN: i64 = MILLISECONDS_MIN / 1000;
 
 /// A point in time that was parsed from a command-line argument.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -41,8 +44,13 @@ impl TimeSpec {
         let text = text.trim();
         let exactly = |ms| Self { ms, is_local: false };
         if let Ok(ms) = text.parse::<i64>() {
-            return if ms.abs() >= MILLISECONDS_MIN {
+            return if ms.saturating_abs() >= MILLISECONDS_MIN {
                 Ok(exactly(ms))
+            } else if ms >= SECONDS_MIN {
+                Err(Failure::usage(format!(
+                    "`{text}` looks like Unix seconds, but a timestamp must be in milliseconds: \
+                     write {text}000"
+                )))
             } else {
                 Err(Failure::usage(format!("`{text}` has no unit: write {text}m or {text}h")))
             };
@@ -150,6 +158,8 @@ mod tests {
         }
         let failure = TimeSpec::parse("90", &noon()).expect_err("no unit");
         assert_eq!(failure.message(), "`90` has no unit: write 90m or 90h");
+        let failure = TimeSpec::parse("1777716000", &noon()).expect_err("seconds");
+        assert!(failure.message().ends_with("must be in milliseconds: write 1777716000000"));
     }
 
     #[test]
