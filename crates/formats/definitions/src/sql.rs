@@ -16,6 +16,9 @@ pub const STANDBY_TOPIC: &str = "_keld_sql_standby";
 /// The start of every view's application ID, and so of its internal topics and its group.
 pub const APPLICATION_PREFIX: &str = "_keld-sql-";
 
+/// A view's status that is older than this is from a SQL server that has died.
+const STATUS_EXPIRY_MS: i64 = 30_000;
+
 /// The fields of a stored definition that name resources. Brokers read no others, so the SQL
 /// engine can add fields without them.
 #[derive(Debug, Deserialize)]
@@ -72,6 +75,11 @@ impl ViewResources {
 pub struct Input {
     /// The table's topic.
     pub topic: String,
+}
+
+/// Whether the SQL server that wrote a view's status at `written_ms` counts as running at `now_ms`.
+pub fn is_status_live(written_ms: i64, now_ms: i64) -> bool {
+    now_ms.saturating_sub(written_ms) < STATUS_EXPIRY_MS
 }
 
 /// The application ID of one incarnation of `view`: `_keld-sql-<view>-<8 hex digits>`.

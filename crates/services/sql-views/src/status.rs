@@ -17,9 +17,6 @@ pub(crate) const TOPIC: &str = keld_definitions::sql::STATUS_TOPIC;
 /// How often a runner repeats an unchanged status.
 pub(crate) const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(10);
 
-/// A status that is older than this is from a runner that has died.
-const EXPIRY_MS: i64 = 30_000;
-
 /// Takes the place of the runner in the key of the status that has `current_ms`.
 const WHOLE_VIEW: &str = "view";
 
@@ -94,7 +91,7 @@ pub(crate) async fn write_current(
 
 impl Status {
     pub(crate) fn is_live(&self, now_ms: i64) -> bool {
-        now_ms.saturating_sub(self.written_ms) < EXPIRY_MS
+        keld_definitions::sql::is_status_live(self.written_ms, now_ms)
     }
 }
 

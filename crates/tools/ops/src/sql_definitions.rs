@@ -12,9 +12,6 @@ use serde_json::{Value, json};
 
 use crate::text_formatting::shell_quote;
 
-/// A view's status that is older than this is from a SQL server that has died.
-pub(crate) const STATUS_EXPIRY_MS: i64 = 30_000;
-
 /// The JSON of each definition, by name.
 pub(crate) async fn read(admin: &Admin) -> Result<BTreeMap<String, Bytes>, ClientError> {
     read_topic(admin, keld_definitions::sql::TOPIC).await

@@ -8,7 +8,7 @@ use std::time::Duration;
 use keld_client::{Admin, ClientError};
 use keld_connect::link_takeover::MirroredPipes;
 use keld_connect::{KINDS, PipeAuthorizer, WorkerContext, drill_pipes};
-use keld_definitions::sql::{Resources, STANDBY_TOPIC, TOPIC as SQL_TOPIC};
+use keld_definitions::sql::{Resources, STANDBY_TOPIC, TOPIC as SQL_TOPIC, is_status_live};
 use keld_links::{LinkState, LinkStatus, MIRRORED_PIPES, NameFilter, seconds};
 use keld_node_requests::{DrillPipes, DrilledPipes};
 use keld_pipes::PIPE_ID_PREFIX;
@@ -18,7 +18,7 @@ use super::describe::is_stalled;
 use super::promote::fresh_status;
 use super::{cut, read_link_state};
 use crate::command_error::{Failure, Outcome};
-use crate::sql_definitions::{self, STATUS_EXPIRY_MS};
+use crate::sql_definitions;
 
 /// Longer than a broker needs for a hundred pipes whose other systems do not respond.
 const BROKER_TIMEOUT: Duration = Duration::from_secs(60);
@@ -243,11 +243,11 @@ async fn check_pipes(admin: &Admin, coverage: &Coverage<'_>) -> Result<Vec<Drill
 
 /// The reports of the SQL servers that run in this cluster.
 async fn standby_reports(admin: &Admin) -> Result<BTreeMap<String, StandbyReport>, ClientError> {
-    let oldest_ms = admin.client().env().clock.wall_ms() - STATUS_EXPIRY_MS;
+    let now_ms = admin.client().env().clock.wall_ms();
     let stored = sql_definitions::read_topic(admin, STANDBY_TOPIC).await?;
     let reports = stored.into_iter().filter_map(|(key, json)| {
         let report: StandbyReport = serde_json::from_slice(&json).ok()?;
-        (report.written_ms > oldest_ms).then_some((key, report))
+        is_status_live(report.written_ms, now_ms).then_some((key, report))
     });
     Ok(reports.collect())
 }

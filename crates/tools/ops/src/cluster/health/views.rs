@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
 use keld_client::{Admin, ClientError};
-use keld_definitions::sql::{STATUS_TOPIC, TOPIC as DEFINITIONS_TOPIC};
+use keld_definitions::sql::{STATUS_TOPIC, TOPIC as DEFINITIONS_TOPIC, is_status_live};
 use keld_types::{ErrorCode, GroupId, TopicName};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -14,7 +14,7 @@ use super::lag::printable;
 use crate::cluster::state_snapshot::ClusterSnapshot;
 use crate::group_backlog::{backlog, failed};
 use crate::severity::Severity;
-use crate::sql_definitions::{STATUS_EXPIRY_MS, read_existing, unowned_views};
+use crate::sql_definitions::{read_existing, unowned_views};
 use crate::topic_visibility::may_miss_topics;
 
 /// The lag from which `SHOW VIEWS` says `lagging`.
@@ -270,9 +270,8 @@ async fn read_views(admin: &Admin, existing: &[TopicName]) -> Result<Views, Clie
         let prefix = format!("{}/", view.application);
         let own = statuses.iter().filter(|(key, _)| key.starts_with(&prefix));
         let own: Vec<&Status> = own.map(|(_, status)| status).collect();
-        view.has_working_server = own.iter().any(|it| {
-            it.error.is_none() && now_ms.saturating_sub(it.written_ms) < STATUS_EXPIRY_MS
-        });
+        view.has_working_server =
+            own.iter().any(|it| it.error.is_none() && is_status_live(it.written_ms, now_ms));
         let is_publishing = view.replacement.as_ref().is_some_and(|it| it.is_publishing);
         let problem = if let Some(command) = &view.paused_by {
             let paused = format!("is paused by `{command}`");
@@ -295,8 +294,7 @@ async fn read_views(admin: &Admin, existing: &[TopicName]) -> Result<Views, Clie
 
 /// The problem of a view with these statuses, and its remedy.
 fn diagnose(view: &View, statuses: &[&Status], now_ms: i64) -> Option<ViewProblem> {
-    let live =
-        || statuses.iter().filter(|it| now_ms.saturating_sub(it.written_ms) < STATUS_EXPIRY_MS);
+    let live = || statuses.iter().filter(|it| is_status_live(it.written_ms, now_ms));
     let needs_server = view.refresh_ms != Some(0) || view.rebuild.is_some();
     if needs_server && live().next().is_none() {
         return Some(ViewProblem::critical(
@@ -345,9 +343,8 @@ fn caveat(view: &View, statuses: &[&Status], now_ms: i64) -> Option<ViewProblem>
     let is_repaired = |(table, snapshot): &(String, i64)| {
         statuses.iter().any(|it| it.snapshots.get(table) > Some(snapshot))
     };
-    let valid = statuses
-        .iter()
-        .filter(|it| it.written_ms == 0 || now_ms.saturating_sub(it.written_ms) < STATUS_EXPIRY_MS);
+    let valid =
+        statuses.iter().filter(|it| it.written_ms == 0 || is_status_live(it.written_ms, now_ms));
     let found = valid
         .flat_map(|it| &it.caveats)
         .find(|it| it.kind != "note" && !it.until_after.as_ref().is_some_and(is_repaired))?;
