@@ -3,6 +3,7 @@
 //! Each test runs its application twice, under the prefixes [`RIGHT`] and [`FIXED`]. Only the
 //! second has the bug, on the second of three days.
 
+mod avro;
 mod opensearch;
 mod refusals;
 

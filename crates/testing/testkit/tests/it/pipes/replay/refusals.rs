@@ -126,4 +126,6 @@ fn accepted_risks_are_taken_and_a_rejected_correction_is_reported() {
     run(&node, "topic redrive table-errors --execute", "");
     let rows = table_rows(&database, "sales").expect("the rows");
     assert_eq!(rows, ["1|24|24", "2|36|72", "3|48|144", "4|60|240"]);
+
+    super::avro::assert_replayed(&node);
 }
