@@ -280,7 +280,8 @@ impl Producer {
             let memory = memory.map_err(|_| ClientError::Closed)?;
             self.put(known(&metadata, &record.topic)?, &record, memory)
         };
-        timer::until(clock, deadline, put).await.unwrap_or_else(|timer::Elapsed| {
+        // Boxed, so that the fast path does not move this state with every record.
+        Box::pin(timer::until(clock, deadline, put)).await.unwrap_or_else(|timer::Elapsed| {
             Err(ClientError::Timeout {
                 what: "waiting for the topic's metadata or for buffer memory".to_owned(),
                 after: shared.config.block_max,

@@ -322,7 +322,8 @@ impl LineSender<'_> {
     ) -> Outcome {
         let Some(mut record) = self.records.read(piece)? else { return Ok(()) };
         if let (Some((schemas, format, subject)), Some(value)) = (&mut self.by, &record.value) {
-            record.value = Some(schemas.written(*format, subject, value).await?);
+            // Boxed, so that records without a schema do not move the state of its requests.
+            record.value = Some(Box::pin(schemas.written(*format, subject, value)).await?);
         }
         self.destination.place(terminal, &mut record).await?;
         sending.send(terminal, record).await

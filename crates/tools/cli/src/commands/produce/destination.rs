@@ -60,14 +60,16 @@ impl Destination {
     }
 
     /// Sets the partition of `record`, unless it has one or the producer's choice is right.
+    ///
+    /// Each request is boxed, because its state would otherwise be moved with every record.
     pub(super) async fn place(
         &mut self,
         terminal: &mut Terminal,
         record: &mut ProducerRecord,
     ) -> Outcome {
         if self.was_missing.is_none() {
-            self.was_missing = Some(self.may_create_topic && self.is_missing().await);
-            self.check_topic(terminal, record).await?;
+            self.was_missing = Some(self.may_create_topic && Box::pin(self.is_missing()).await);
+            Box::pin(self.check_topic(terminal, record)).await?;
         }
         if record.partition.is_some() {
             return Ok(());
@@ -80,7 +82,9 @@ impl Destination {
         let known = client.metadata().topics.get(&self.topic).map(|it| it.partitions.len());
         let count = match known {
             Some(count) => count,
-            None => client.topic(&self.topic, self.may_create_topic).await?.partitions.len(),
+            None => {
+                Box::pin(client.topic(&self.topic, self.may_create_topic)).await?.partitions.len()
+            }
         };
         let count = i32::try_from(count).unwrap_or(i32::MAX);
         record.partition = partitioner.partition(record.key.as_deref(), count);
@@ -129,7 +133,8 @@ impl Destination {
         if !self.is_partitioner_checked {
             self.is_partitioner_checked = true;
             // A user who may only write cannot sample the topic.
-            self.mismatch = self.briefly(find_mismatch(&self.admin, &self.topic)).await.flatten();
+            let lookup = Box::pin(self.briefly(find_mismatch(&self.admin, &self.topic)));
+            self.mismatch = lookup.await.flatten();
         }
 
         // After `keld topic grow`, every producer's keys move, and only a tombstone suffers from it.
