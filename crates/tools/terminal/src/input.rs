@@ -6,6 +6,7 @@
 
 use std::io::{self, BufRead, Read};
 
+use bytes::{Bytes, BytesMut};
 use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8};
 use keld_env::Env;
 use tokio::sync::mpsc;
@@ -31,7 +32,7 @@ const PIECE_BYTES_MAX: usize = 64 << 20;
 const MARKS: [&[u8]; 4] = [b"\xef\xbb\xbf", b"\xfe\xff", b"\xff\xfe\0\0", b"\0\0\xfe\xff"];
 
 /// Consecutive records of the input.
-type Chunk = Vec<Vec<u8>>;
+type Chunk = Vec<Bytes>;
 
 /// Reads a command's input and splits it into records at a delimiter. The delimiter is not part of
 /// a record.
@@ -39,7 +40,7 @@ type Chunk = Vec<Vec<u8>>;
 pub struct InputRecords {
     receiver: mpsc::Receiver<io::Result<Chunk>>,
     /// The rest of the chunk that was received last.
-    pieces: std::vec::IntoIter<Vec<u8>>,
+    pieces: std::vec::IntoIter<Bytes>,
     /// The handle through which a stop signal ends the reading of input. It is `None` after that
     /// has happened, and from then on only records that were already read are returned.
     stop: Option<Stop>,
@@ -64,7 +65,7 @@ impl InputRecords {
                     return;
                 }
             };
-            let mut partial = Vec::new();
+            let mut partial = BytesMut::new();
             while let Some(chunk) = read_chunk(&mut *input, delimiter, &mut partial).transpose() {
                 let is_last = chunk.is_err();
                 // The receiver is gone if the command has ended.
@@ -89,7 +90,7 @@ impl InputRecords {
     }
 
     /// Returns the next record, or `None` at the end.
-    pub async fn next(&mut self) -> Result<Option<Vec<u8>>, Failure> {
+    pub async fn next(&mut self) -> Result<Option<Bytes>, Failure> {
         if let Some(piece) = self.pieces.next() {
             return Ok(Some(piece));
         }
@@ -190,9 +191,9 @@ impl Read for Transcoder {
 fn read_chunk(
     input: &mut dyn BufRead,
     delimiter: u8,
-    partial: &mut Vec<u8>,
+    partial: &mut BytesMut,
 ) -> io::Result<Option<Chunk>> {
-    let mut chunk = Chunk::new();
+    let mut chunk = Chunk::with_capacity(CHUNK_PIECES_MAX);
     while chunk.is_empty() {
         let available = input.fill_buf()?;
         if available.is_empty() {
@@ -201,6 +202,8 @@ fn read_chunk(
 
         // So only the first record can be too long, and its error discards no earlier one.
         let available = &available[..available.len().min(READ_BYTES)];
+        // The records of one read share an allocation.
+        partial.reserve(available.len());
         let mut used = 0;
         while used < available.len() && chunk.len() < CHUNK_PIECES_MAX {
             let rest = &available[used..];
@@ -223,11 +226,11 @@ fn read_chunk(
 }
 
 /// Takes the complete record in `partial`, without the carriage return of a CRLF line end.
-fn take_piece(partial: &mut Vec<u8>, delimiter: u8) -> Vec<u8> {
+fn take_piece(partial: &mut BytesMut, delimiter: u8) -> Bytes {
     if delimiter == b'\n' && partial.last() == Some(&b'\r') {
-        partial.pop();
+        partial.truncate(partial.len() - 1);
     }
-    std::mem::take(partial)
+    partial.split().freeze()
 }
 
 #[cfg(test)]
@@ -236,13 +239,13 @@ mod tests {
 
     fn read(bytes: &[u8], delimiter: u8) -> io::Result<Vec<Vec<u8>>> {
         // One byte per read, like a slow pipe.
-        Ok(chunks(bytes, delimiter, 1)?.concat())
+        Ok(chunks(bytes, delimiter, 1)?.into_iter().flatten().map(Vec::from).collect())
     }
 
     fn chunks(bytes: &[u8], delimiter: u8, read_bytes: usize) -> io::Result<Vec<Chunk>> {
         let input = io::BufReader::with_capacity(read_bytes, io::Cursor::new(bytes.to_vec()));
         let mut input = without_mark(Box::new(input), None)?;
-        let mut partial = Vec::new();
+        let mut partial = BytesMut::new();
         let mut all = Vec::new();
         while let Some(chunk) = read_chunk(&mut *input, delimiter, &mut partial)? {
             all.push(chunk);
@@ -275,12 +278,18 @@ mod tests {
     }
 
     #[test]
+    fn the_records_of_one_read_share_their_buffer() {
+        let found = chunks(b"a\nbc\nd\n", b'\n', READ_BYTES).expect("memory").concat();
+        assert_eq!(found[1].as_ptr_range().end, found[2].as_ptr());
+    }
+
+    #[test]
     fn complete_records_are_returned_without_another_read() {
         let mut input = io::Cursor::new("a\nb\nc").chain(io::Cursor::new("d\n"));
-        let mut partial = Vec::new();
+        let mut partial = BytesMut::new();
         let mut next = || read_chunk(&mut input, b'\n', &mut partial).expect("memory");
-        assert_eq!(next(), Some(vec![b"a".to_vec(), b"b".to_vec()]));
-        assert_eq!(next(), Some(vec![b"cd".to_vec()]));
+        assert_eq!(next(), Some(vec![Bytes::from("a"), Bytes::from("b")]));
+        assert_eq!(next(), Some(vec![Bytes::from("cd")]));
         assert_eq!(next(), None);
     }
 
@@ -312,9 +321,9 @@ mod tests {
         let bytes = io::Cursor::new(b"\xbf\xe2\n\xbf\n");
         let mut input = without_mark(Box::new(bytes), Some(encoding_rs::GBK)).expect("memory");
 
-        let mut partial = Vec::new();
+        let mut partial = BytesMut::new();
         let chunk = read_chunk(&mut *input, b'\n', &mut partial).expect("valid");
-        assert_eq!(chunk.expect("a record"), ["库".as_bytes()]);
+        assert_eq!(chunk.expect("a record"), [Bytes::from("库")]);
         let error = read_chunk(&mut *input, b'\n', &mut partial).expect_err("half a character");
         assert!(error.to_string().starts_with("line 2 is not valid GBK"), "{error}");
     }

@@ -310,14 +310,14 @@ impl LineSender<'_> {
             return Err(Failure::failed(format!("--whole takes at most {limit} MiB of input")));
         }
 
-        self.send(terminal, bytes, sending).await?;
+        self.send(terminal, bytes.into(), sending).await?;
         Ok(true)
     }
 
     async fn send(
         &mut self,
         terminal: &mut Terminal,
-        piece: Vec<u8>,
+        piece: Bytes,
         sending: &mut DeliveryTracker,
     ) -> Outcome {
         let Some(mut record) = self.records.read(piece)? else { return Ok(()) };

@@ -54,10 +54,10 @@ impl<'a> Records<'a> {
     }
 
     /// Parses a line. Returns `None` for a blank line in JSON input.
-    pub(super) fn read(&mut self, piece: Vec<u8>) -> Result<Option<ProducerRecord>, Failure> {
+    pub(super) fn read(&mut self, piece: Bytes) -> Result<Option<ProducerRecord>, Failure> {
         self.number += 1;
         if !self.verb.json {
-            return Ok(Some(self.plain(piece.into())));
+            return Ok(Some(self.plain(piece)));
         }
         if piece.trim_ascii().is_empty() {
             return Ok(None);
@@ -143,7 +143,7 @@ mod tests {
         let mut template = ProducerRecord::new(TopicName::new("t"), Bytes::new());
         template.key = verb.key.clone().map(Bytes::from);
         let mut records = Records::new(&verb, template).expect("valid");
-        let record = records.read(piece.into()).expect("valid").expect("a record");
+        let record = records.read(piece.to_owned().into()).expect("valid").expect("a record");
         (record.key, record.value)
     }
 
@@ -190,7 +190,7 @@ mod tests {
             let template = ProducerRecord::new(TopicName::new("t"), Bytes::new());
             let mut records = Records::new(&verb, template).expect("valid");
             let first = records.read(line("a").into()).expect("valid").expect("a record");
-            assert_eq!(records.read(b" ".to_vec()).expect("valid"), None);
+            assert_eq!(records.read(" ".into()).expect("valid"), None);
             let failure = records.read(line("b").into()).expect_err("another topic");
             assert!(failure.message().starts_with("line 3: it comes from topic b, the lines"));
             first.partition
