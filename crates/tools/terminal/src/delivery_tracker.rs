@@ -119,29 +119,33 @@ impl Records {
             Sender::Plain(producer) => producer.send(record).await,
             Sender::Transaction(producer) => Ok(producer.send(record).await?),
         };
-        match sent {
+        let collects_results = match sent {
+            // Once for each batch is enough, and slow input starts a batch with every record.
             Ok(delivery) => self.in_flight.push(delivery),
             // Later records would fail in the same way.
             Err(error @ (ClientError::Timeout { .. } | ClientError::Topic { .. })) => {
                 return Err(error.into());
             }
-            Err(error) => self.count(terminal, Err(error)),
-        }
-        while let Some(Some(answer)) = self.in_flight.next().now_or_never() {
-            self.count(terminal, answer.map(drop));
+            Err(error) => {
+                self.count(terminal, Err(error));
+                true
+            }
+        };
+        while collects_results && let Some(Some(answer)) = self.in_flight.next().now_or_never() {
+            self.count(terminal, answer);
         }
         while self.sync || self.in_flight.len() > IN_FLIGHT_MAX {
             match self.in_flight.next().await {
-                Some(answer) => self.count(terminal, answer.map(drop)),
+                Some(answer) => self.count(terminal, answer),
                 None => break,
             }
         }
         Ok(())
     }
 
-    fn count(&mut self, terminal: &mut Terminal, answer: Result<(), ClientError>) {
+    fn count(&mut self, terminal: &mut Terminal, answer: Result<usize, ClientError>) {
         match answer {
-            Ok(()) => self.written += 1,
+            Ok(count) => self.written += count as u64,
             Err(error) => {
                 self.failed += 1;
                 if self.failed <= ERRORS_PRINTED_MAX {
@@ -163,7 +167,7 @@ impl Records {
             Sender::Transaction(producer) => end(producer, is_whole).await,
         };
         while let Some(answer) = self.in_flight.next().await {
-            self.count(terminal, answer.map(drop));
+            self.count(terminal, answer);
         }
         ended?;
         match &self.sender {

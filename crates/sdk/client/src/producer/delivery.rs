@@ -33,6 +33,19 @@ impl Delivery {
     pub(super) fn batch_id(&self) -> usize {
         Arc::as_ptr(&self.results).addr()
     }
+
+    /// The record's index in its batch.
+    pub(super) fn place(&self) -> usize {
+        self.place
+    }
+
+    /// The indexes of the batch's records that completed together with this one, or an empty range
+    /// while it is pending.
+    pub(super) fn settled_places(&self) -> Range<usize> {
+        let results = self.results.0.lock();
+        let settled = results.settled.iter().find(|(range, _)| range.contains(&self.place));
+        settled.map_or(0..0, |(range, _)| range.clone())
+    }
 }
 
 impl Future for Delivery {
