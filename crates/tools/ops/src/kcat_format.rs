@@ -115,37 +115,29 @@ impl Format {
         Ok(Self(pieces))
     }
 
-    /// Formats a record.
-    pub fn print(&self, record: &ConsumerRecord) -> Vec<u8> {
-        let mut out = Vec::new();
-        let length = |field: &Option<bytes::Bytes>| {
-            field.as_ref().map_or_else(|| "-1".to_owned(), |bytes| bytes.len().to_string())
-        };
+    /// Appends a formatted record to `out`.
+    pub fn print(&self, record: &ConsumerRecord, out: &mut Vec<u8>) {
         for piece in &self.0 {
             match piece {
                 FormatToken::Text(text) => out.extend_from_slice(text),
                 FormatToken::Topic => {
                     out.extend_from_slice(record.partition.topic.as_str().as_bytes())
                 }
-                FormatToken::Partition => {
-                    out.extend_from_slice(record.partition.partition.to_string().as_bytes());
-                }
-                FormatToken::Offset => out.extend_from_slice(record.offset.to_string().as_bytes()),
+                FormatToken::Partition => print_integer(record.partition.partition.get(), out),
+                FormatToken::Offset => print_integer(record.offset.get(), out),
                 FormatToken::Key => {
                     out.extend_from_slice(record.key.as_deref().unwrap_or_default())
                 }
-                FormatToken::KeyLength => out.extend_from_slice(length(&record.key).as_bytes()),
+                FormatToken::KeyLength => print_length(record.key.as_deref(), out),
                 FormatToken::Value => {
                     out.extend_from_slice(record.value.as_deref().unwrap_or_default())
                 }
-                FormatToken::ValueLength => out.extend_from_slice(length(&record.value).as_bytes()),
+                FormatToken::ValueLength => print_length(record.value.as_deref(), out),
                 FormatToken::ValueLengthBinary => {
                     let length = record.value.as_ref().map_or(Ok(-1), |v| i32::try_from(v.len()));
                     out.extend_from_slice(&length.unwrap_or(i32::MAX).to_be_bytes());
                 }
-                FormatToken::Timestamp => {
-                    out.extend_from_slice(record.timestamp.to_string().as_bytes())
-                }
+                FormatToken::Timestamp => print_integer(record.timestamp, out),
                 FormatToken::Headers => {
                     for (at, header) in record.headers.iter().enumerate() {
                         if at > 0 {
@@ -161,7 +153,18 @@ impl Format {
                 }
             }
         }
-        out
+    }
+}
+
+fn print_integer(number: impl itoa::Integer, out: &mut Vec<u8>) {
+    out.extend_from_slice(itoa::Buffer::new().format(number).as_bytes());
+}
+
+/// Prints the length of a key or a value, or -1 if it is null.
+fn print_length(field: Option<&[u8]>, out: &mut Vec<u8>) {
+    match field {
+        Some(bytes) => print_integer(bytes.len(), out),
+        None => out.extend_from_slice(b"-1"),
     }
 }
 
@@ -187,7 +190,9 @@ mod tests {
                 Header { key: Bytes::from("c"), value: None },
             ],
         };
-        Format::parse(format).expect("valid").print(&record)
+        let mut out = b"earlier".to_vec();
+        Format::parse(format).expect("valid").print(&record, &mut out);
+        out.strip_prefix(b"earlier").expect("appended").to_vec()
     }
 
     #[test]

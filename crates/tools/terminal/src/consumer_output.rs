@@ -86,10 +86,24 @@ impl<'a> ConsumerOutput<'a> {
         limit: Option<u64>,
         print: impl Fn(&ConsumerRecord) -> Option<Vec<u8>>,
     ) -> Outcome {
+        let append = move |record: &ConsumerRecord, out: &mut Vec<u8>| {
+            print(record).map(|text| out.extend_from_slice(&text)).is_some()
+        };
+        self.write_with(records, limit, append).await
+    }
+
+    /// Like [`Self::write`], without an allocation for each record. `append` adds a record to the
+    /// output, or returns false to skip it.
+    pub async fn write_with(
+        &mut self,
+        records: &[ConsumerRecord],
+        limit: Option<u64>,
+        append: impl Fn(&ConsumerRecord, &mut Vec<u8>) -> bool,
+    ) -> Outcome {
         let mut rest = records;
         let pending = self.pending.insert(PendingWrite::before(records));
         while !rest.is_empty() {
-            let (mut bytes, mut taken, mut written) = (Vec::new(), 0, 0);
+            let (mut bytes, mut taken, mut written) = (Vec::new(), 0, 0_u64);
             for record in rest {
                 if bytes.len() >= CHUNK_BYTES
                     || limit.is_some_and(|limit| self.count + written >= limit)
@@ -97,10 +111,7 @@ impl<'a> ConsumerOutput<'a> {
                     break;
                 }
                 taken += 1;
-                if let Some(text) = print(record) {
-                    bytes.extend(text);
-                    written += 1;
-                }
+                written += u64::from(append(record, &mut bytes));
             }
             if taken == 0 {
                 return self.settle().await;

@@ -297,11 +297,11 @@ impl Consume {
         Ok(if may_skip { with_partial_reads(client, settings) } else { client })
     }
 
-    fn print(&self, format: &Format, record: &ConsumerRecord) -> Vec<u8> {
+    fn print(&self, format: &Format, record: &ConsumerRecord, out: &mut Vec<u8>) {
         if self.is_json() {
-            format!("{}\n", json_record::write(record, self.binary)).into_bytes()
+            out.extend(format!("{}\n", json_record::write(record, self.binary)).into_bytes());
         } else {
-            format.print(record)
+            format.print(record, out);
         }
     }
 }
@@ -505,17 +505,30 @@ impl Reading<'_> {
             }
             let (records, matches) = self.poll().await?;
             let Self { receiving, format, verb, ends, .. } = self;
-            let print = |record: &ConsumerRecord| {
+            let print = |record: &ConsumerRecord, out: &mut Vec<u8>| {
                 // In a group, print records past the end too: only printed records may be
                 // committed.
                 let end = ends.get(&record.partition).filter(|_| verb.group.is_none());
                 let is_shown =
                     end.is_none_or(|end| record.offset.get() < *end) && matches.contains(record);
-                is_shown.then(|| verb.print(format, record))
+                if is_shown {
+                    verb.print(format, record, out);
+                }
+                is_shown
             };
-            receiving.write(&records, limit, print).await?;
+            receiving.write_with(&records, limit, print).await?;
             self.report_progress();
         }
+    }
+
+    /// Prints `records`, which are all matches, up to the limit of `--count`.
+    async fn print_all(&mut self, records: &[ConsumerRecord]) -> Outcome {
+        let (verb, format) = (self.verb, self.format);
+        let print = |record: &ConsumerRecord, out: &mut Vec<u8>| {
+            verb.print(format, record, out);
+            true
+        };
+        self.receiving.write_with(records, verb.count, print).await
     }
 
     /// Polls records, searches them, and decodes the keys and values of the matches.
@@ -526,6 +539,10 @@ impl Reading<'_> {
         if records.is_empty() {
             self.explain_empty_poll().await;
         }
+        if self.search.is_none() && self.schemas.is_none() {
+            return Ok((records, Matches(None)));
+        }
+
         self.scan.records += records.len() as u64;
         let parts = records.iter().flat_map(|record| record.key.iter().chain(&record.value));
         self.scan.bytes += parts.map(|part| part.len() as u64).sum::<u64>();

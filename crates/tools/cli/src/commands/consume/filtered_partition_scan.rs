@@ -65,8 +65,7 @@ impl Reading<'_> {
                     found.push(record);
                 }
             }
-            let (verb, format) = (self.verb, self.format);
-            self.receiving.write(&found, limit, |record| Some(verb.print(format, record))).await?;
+            self.print_all(&found).await?;
             self.report_progress();
         }
         Ok(())

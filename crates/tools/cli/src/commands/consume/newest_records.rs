@@ -54,9 +54,7 @@ impl Reading<'_> {
             length = length.saturating_mul(GROWTH).max(STRETCH_MIN);
         }
         keep_newest(&mut kept, count);
-        let (verb, format) = (self.verb, self.format);
-        let print = |record: &ConsumerRecord| Some(verb.print(format, record));
-        self.receiving.write(&kept, None, print).await
+        self.print_all(&kept).await
     }
 
     /// Takes one step backwards for `keld consume --last`: reads the newest `length` unread offsets

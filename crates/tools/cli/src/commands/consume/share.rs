@@ -48,7 +48,12 @@ pub(super) async fn run(
                     schemas.show(record, [ValueFormat::Raw, verb.value_format()]).await?;
                 }
             }
-            sharing.write(&records, |it| verb.print(format, &it.record)).await;
+            let print = |it: &ShareRecord| {
+                let mut text = Vec::new();
+                verb.print(format, &it.record, &mut text);
+                text
+            };
+            sharing.write(&records, print).await;
         }
         Outcome::Ok(())
     };
