@@ -12,7 +12,8 @@ use keld_client::{ConsumerRecord, ProducerRecord};
 use keld_record::Header;
 use keld_types::base64;
 use keld_types::{PartitionIndex, TopicName};
-use serde_json::{Map, Value, json};
+use serde::ser::{Serialize, SerializeMap, Serializer};
+use serde_json::{Map, Value};
 
 /// How a record's JSON form represents a key or value that is not valid UTF-8.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -47,42 +48,65 @@ impl Binary {
     }
 }
 
-/// Converts a record to its JSON object.
-pub fn write(record: &ConsumerRecord, binary: Binary) -> Value {
-    let mut object = Map::new();
-    object.insert("topic".to_owned(), json!(record.partition.topic.as_str()));
-    object.insert("partition".to_owned(), json!(record.partition.partition.get()));
-    object.insert("offset".to_owned(), json!(record.offset.get()));
-    object.insert("timestamp".to_owned(), json!(record.timestamp));
-    put(&mut object, "key", record.key.as_ref(), binary);
-    put(&mut object, "value", record.value.as_ref(), binary);
-    object.insert("headers".to_owned(), headers(&record.headers, binary));
-    object.into()
+/// Serializes a record as its JSON object.
+#[derive(Debug)]
+pub struct RecordJson<'a>(pub &'a ConsumerRecord, pub Binary);
+
+/// Serializes headers as an array of objects with `key` and `value`.
+pub(crate) struct HeadersJson<'a>(pub(crate) &'a [Header], pub(crate) Binary);
+
+/// Serializes named bytes as an object, as [`serialize_field`] does.
+pub(crate) struct FieldsJson<'a, const N: usize>(
+    pub(crate) [(&'a str, Option<&'a Bytes>); N],
+    pub(crate) Binary,
+);
+
+impl Serialize for RecordJson<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let Self(record, binary) = *self;
+        let mut object = serializer.serialize_map(None)?;
+        object.serialize_entry("topic", record.partition.topic.as_str())?;
+        object.serialize_entry("partition", &record.partition.partition.get())?;
+        object.serialize_entry("offset", &record.offset.get())?;
+        object.serialize_entry("timestamp", &record.timestamp)?;
+        serialize_field(&mut object, "key", record.key.as_ref(), binary)?;
+        serialize_field(&mut object, "value", record.value.as_ref(), binary)?;
+        object.serialize_entry("headers", &HeadersJson(&record.headers, binary))?;
+        object.end()
+    }
 }
 
-/// Converts headers to a JSON array of objects with `key` and `value`.
-pub(crate) fn headers(headers: &[Header], binary: Binary) -> Value {
-    let objects = headers.iter().map(|header| {
-        let mut object = Map::new();
-        put(&mut object, "key", Some(&header.key), binary);
-        put(&mut object, "value", header.value.as_ref(), binary);
-        Value::from(object)
-    });
-    objects.collect()
+impl Serialize for HeadersJson<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(self.0.iter().map(|header| {
+            FieldsJson([("key", Some(&header.key)), ("value", header.value.as_ref())], self.1)
+        }))
+    }
 }
 
-/// Inserts `bytes` as a string, plus a lossless encoding if they are not valid UTF-8.
-pub(crate) fn put(
-    object: &mut Map<String, Value>,
+impl<const N: usize> Serialize for FieldsJson<'_, N> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut object = serializer.serialize_map(None)?;
+        for (name, bytes) in self.0 {
+            serialize_field(&mut object, name, bytes, self.1)?;
+        }
+        object.end()
+    }
+}
+
+/// Adds `bytes` as a string, plus a lossless encoding if they are not valid UTF-8.
+fn serialize_field<M: SerializeMap>(
+    object: &mut M,
     name: &str,
     bytes: Option<&Bytes>,
     binary: Binary,
-) {
-    let text = bytes.map(|bytes| String::from_utf8_lossy(bytes));
-    object.insert(name.to_owned(), json!(text));
-    if let Some(bytes) = bytes.filter(|bytes| std::str::from_utf8(bytes).is_err()) {
-        object.insert(format!("{name}_{}", binary.name()), binary.encode(bytes).into());
+) -> Result<(), M::Error> {
+    let Some(bytes) = bytes else { return object.serialize_entry(name, &Value::Null) };
+    if let Ok(text) = std::str::from_utf8(bytes) {
+        return object.serialize_entry(name, text);
     }
+    object.serialize_entry(name, &*String::from_utf8_lossy(bytes))?;
+    object.serialize_entry(&format!("{name}_{}", binary.name()), &binary.encode(bytes))
 }
 
 /// A record parsed from one line of JSON input.
@@ -217,12 +241,23 @@ mod tests {
         }
     }
 
+    fn text(record: &ConsumerRecord, binary: Binary) -> String {
+        serde_json::to_string(&RecordJson(record, binary)).expect("JSON")
+    }
+
+    #[test]
+    fn the_lossless_encoding_follows_the_text_of_binary_data() {
+        let expected = r#"{"topic":"t","partition":1,"offset":2,"timestamp":3,"key":"?\u001f","key_hex":"fe1f","value":null,"headers":[{"key":"h","value":null},{"key":"?","key_hex":"ff","value":null}]}"#;
+        let record = consumed(Some(b"\xfe\x1f"), None);
+        assert_eq!(text(&record, Binary::Hex), expected.replace('?', "\u{fffd}"));
+    }
+
     #[test]
     fn utf8_data_is_written_as_text_without_a_base64_field() {
         let mut record = consumed(None, Some("vä".as_bytes()));
         record.headers.pop();
         assert_eq!(
-            write(&record, Binary::Base64).to_string(),
+            text(&record, Binary::Base64),
             r#"{"topic":"t","partition":1,"offset":2,"timestamp":3,"key":null,"value":"vä","headers":[{"key":"h","value":"vä"}]}"#
         );
     }
@@ -243,7 +278,7 @@ mod tests {
             .flat_map(|binary| bytes.iter().flat_map(move |key| bytes.map(|v| (binary, (*key, v)))))
         {
             let record = consumed(key, value);
-            let line = write(&record, binary).to_string();
+            let line = text(&record, binary);
             let read = read(line.as_bytes(), &TopicName::new("copy")).expect(&line);
             assert_eq!(read.topic.as_deref(), Some("t"));
             assert_eq!(read.partition, Some(PartitionIndex::new(1)));

@@ -26,7 +26,7 @@ use super::default_flags::{ReadableArgs, SkipUnavailableArgs};
 use super::{Connect, Topics, value_enums};
 use keld_kafka_tools::scripts::{apply_settings, isolation_level, new_consumer};
 use keld_ops::command_error::{Failure, Outcome};
-use keld_ops::json_record::{self, Binary};
+use keld_ops::json_record::{Binary, RecordJson};
 use keld_ops::kcat_format::Format;
 use keld_ops::open_transactions::OpenTransactions;
 use keld_ops::partial_results::check_complete_read;
@@ -299,7 +299,9 @@ impl Consume {
 
     fn print(&self, format: &Format, record: &ConsumerRecord, out: &mut Vec<u8>) {
         if self.is_json() {
-            out.extend(format!("{}\n", json_record::write(record, self.binary)).into_bytes());
+            serde_json::to_writer(&mut *out, &RecordJson(record, self.binary))
+                .expect("every field name is a string, and the output is in memory");
+            out.push(b'\n');
         } else {
             format.print(record, out);
         }

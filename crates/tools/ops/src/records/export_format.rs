@@ -16,10 +16,10 @@ use std::str::FromStr;
 use keld_client::ConsumerRecord;
 use keld_command::spreadsheet_cells::{BINARY_PREFIX, text_cell};
 use keld_types::base64;
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
 use super::columns::{Cell, Cells, Column};
-use crate::json_record::{self, Binary};
+use crate::json_record::{Binary, FieldsJson, HeadersJson, RecordJson};
 
 /// The file format of an export.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -65,21 +65,24 @@ impl ExportFormat {
     /// `columns`, they are written instead of the value and the headers.
     pub(super) fn line(self, record: &ConsumerRecord, cells: &Cells, columns: &[Column]) -> String {
         match self {
-            Self::JsonLines => format!("{}\n", json_line(record, cells, columns)),
-            Self::Csv => format!("{}\r\n", csv_row(record, cells, columns)),
+            Self::JsonLines => json_line(record, cells, columns) + "\n",
+            Self::Csv => csv_row(record, cells, columns) + "\r\n",
         }
     }
 }
 
-fn json_line(record: &ConsumerRecord, cells: &Cells, columns: &[Column]) -> Value {
-    let mut line = json_record::write(record, Binary::Base64);
-    if let Value::Object(fields) = &mut line
-        && !columns.is_empty()
-    {
+fn json_line(record: &ConsumerRecord, cells: &Cells, columns: &[Column]) -> String {
+    let whole = RecordJson(record, Binary::Base64);
+    if columns.is_empty() {
+        return serde_json::to_string(&whole).expect("every field name is a string");
+    }
+
+    let mut line = json!(whole);
+    if let Value::Object(fields) = &mut line {
         fields.retain(|name, _| !["value", "value_base64", "headers"].contains(&name.as_str()));
         columns.iter().for_each(|column| insert(fields, column.to_string(), cells.get(column)));
     }
-    line
+    line.to_string()
 }
 
 fn insert(fields: &mut Map<String, Value>, name: String, cell: Cell<'_>) {
@@ -88,7 +91,12 @@ fn insert(fields: &mut Map<String, Value>, name: String, cell: Cell<'_>) {
         Cell::Json(value) => {
             fields.insert(name, value.clone());
         }
-        Cell::Bytes(bytes) => json_record::put(fields, &name, bytes, Binary::Base64),
+        Cell::Bytes(bytes) => {
+            let column = FieldsJson([(name.as_str(), bytes)], Binary::Base64);
+            if let Value::Object(added) = json!(column) {
+                fields.extend(added);
+            }
+        }
     }
 }
 
@@ -104,7 +112,7 @@ fn csv_row(record: &ConsumerRecord, cells: &Cells, columns: &[Column]) -> String
         row.push(csv_cell(Cell::Bytes(record.value.as_ref())));
         row.push(match &record.headers[..] {
             [] => String::new(),
-            headers => text_cell(&json_record::headers(headers, Binary::Base64).to_string()),
+            headers => text_cell(&json!(HeadersJson(headers, Binary::Base64)).to_string()),
         });
     }
     row.join(",")

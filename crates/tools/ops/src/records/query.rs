@@ -10,7 +10,7 @@ use tokio::sync::Mutex;
 
 use super::columns::{Cells, Column};
 use super::masking::mask;
-use crate::json_record::{self, Binary};
+use crate::json_record::{Binary, RecordJson};
 use crate::schema_serde::{Decoded, Schemas, ValueFormat, schema_headers};
 use crate::search::{Search, WRAPPER_START};
 
@@ -284,7 +284,7 @@ impl RecordRenderer {
             }
         }
         let cut: Vec<_> = record.headers.iter_mut().map(|it| self.cut(&mut it.value)).collect();
-        let mut shown = json_record::write(&record, Binary::Base64);
+        let mut shown = json!(RecordJson(&record, Binary::Base64));
         let headers = shown.get_mut("headers").and_then(Value::as_array_mut).into_iter().flatten();
         for (header, length) in headers.zip(cut) {
             if let (Value::Object(members), Some(length)) = (header, length) {
