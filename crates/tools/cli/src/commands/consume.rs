@@ -69,7 +69,8 @@ The lengths are those of %k and %s as printed. `--value-format raw` gives the st
 /// Records per poll. The fixed cost of a poll equals that of a few thousand records.
 const POLL_RECORDS: &str = "10000";
 
-/// Per-partition fetch size in bytes when reading up to a fixed end.
+/// Per-partition fetch size in bytes when reading up to a fixed end. `--last` without a search keeps
+/// the default, because it holds its records in memory beside the fetched ones.
 const READ_ALL_BYTES: &str = "8388608";
 
 /// The `-o` value that selects JSON output, as in other commands. Any other value is an offset.
@@ -192,6 +193,10 @@ impl Consume {
         self.json || self.offset.iter().any(|word| word == JSON_FORM)
     }
 
+    fn is_search(&self) -> bool {
+        !self.grep.is_empty() || !self.conditions.is_empty()
+    }
+
     /// The start offset given with `-o`, if any.
     fn offset(&self) -> Result<Option<&str>, Failure> {
         let mut places = self.offset.iter().filter(|word| *word != JSON_FORM);
@@ -229,10 +234,9 @@ impl Consume {
         if offset.is_some() && since_ms.is_some() {
             return Err(Failure::usage("--since and -o both set the start position: use only one"));
         }
-        let is_search = !self.grep.is_empty() || !self.conditions.is_empty();
         let looks_back = self.group.is_none()
             && !self.follow
-            && (is_search || self.last.is_some() || until_ms.is_some());
+            && (self.is_search() || self.last.is_some() || until_ms.is_some());
         let setting = settings.get("auto.offset.reset").map(|it| it.trim().to_ascii_lowercase());
         let start = match (offset, since_ms) {
             (Some(place), _) => Start::parse(place, &now)?,
@@ -276,7 +280,8 @@ impl Consume {
         }
         let mut settings = settings.clone();
         let all_at_once = [("max.partition.fetch.bytes", READ_ALL_BYTES)];
-        let defaults = all_at_once.into_iter().filter(|_| range.is_ending);
+        let reads_all = range.is_ending && (self.last.is_none() || self.is_search());
+        let defaults = all_at_once.into_iter().filter(|_| reads_all);
         for (name, value) in defaults.chain([("max.poll.records", POLL_RECORDS)]) {
             if !settings.contains(name) {
                 settings.set(name, value);

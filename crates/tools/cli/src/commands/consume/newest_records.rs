@@ -3,6 +3,7 @@
 //! Each partition is read backwards in growing offset ranges until it yields enough records or its
 //! start is reached. The newest records overall are printed, oldest first.
 
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use keld_client::ConsumerRecord;
@@ -20,9 +21,9 @@ const GROWTH: i64 = 8;
 /// first range did not yield enough matches.
 const STRETCH_MIN: i64 = 1_000;
 
-/// The minimum number of records that `keld consume --last` buffers before it discards the older
-/// ones.
-const KEPT_MIN: usize = 10_000;
+/// The minimum number of surplus records that `keld consume --last` buffers before it discards the
+/// older ones.
+const SURPLUS_MIN: usize = 10_000;
 
 /// The progress of `keld consume --last` in one partition: the offset range not read yet, and the
 /// number of matching records so far.
@@ -54,6 +55,7 @@ impl Reading<'_> {
             length = length.saturating_mul(GROWTH).max(STRETCH_MIN);
         }
         keep_newest(&mut kept, count);
+        kept.sort_unstable_by(print_order);
         self.print_all(&kept).await
     }
 
@@ -89,7 +91,7 @@ impl Reading<'_> {
                     kept.push(detached(record));
                 }
             }
-            if kept.len() > count.saturating_mul(2).max(KEPT_MIN) {
+            if kept.len().saturating_sub(count) > (count / 8).max(SURPLUS_MIN) {
                 keep_newest(kept, count);
             }
             let mut rest = Vec::new();
@@ -113,11 +115,47 @@ impl Reading<'_> {
     }
 }
 
-/// Sorts by timestamp and keeps only the newest `count` records.
+/// Compares by timestamp. No two records of one read are equal in this order.
+fn print_order(one: &ConsumerRecord, two: &ConsumerRecord) -> Ordering {
+    (one.timestamp, one.offset, &one.partition).cmp(&(two.timestamp, two.offset, &two.partition))
+}
+
+/// Keeps only the newest `count` records, in any order.
 fn keep_newest(kept: &mut Vec<ConsumerRecord>, count: usize) {
-    kept.sort_by(|one, two| {
-        let order = |record: &ConsumerRecord| (record.timestamp, record.offset);
-        order(one).cmp(&order(two)).then_with(|| one.partition.cmp(&two.partition))
-    });
-    kept.drain(..kept.len().saturating_sub(count));
+    if kept.len() > count {
+        kept.select_nth_unstable_by(count, |one, two| print_order(two, one));
+        kept.truncate(count);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use keld_record::TimestampType;
+    use keld_types::{LeaderEpoch, PartitionIndex, TopicName};
+
+    use super::*;
+
+    #[test]
+    fn the_newest_records_are_kept_whatever_the_order_of_their_timestamps() {
+        let record = |number: i32| ConsumerRecord {
+            partition: TopicPartition::new(TopicName::new("t"), PartitionIndex::new(number % 2)),
+            offset: Offset::new(i64::from(number / 2)),
+            leader_epoch: LeaderEpoch::new(0),
+            timestamp: i64::from(number / 2 * 7 % 5),
+            timestamp_type: TimestampType::CreateTime,
+            key: None,
+            value: None,
+            headers: Vec::new(),
+        };
+        let all: Vec<ConsumerRecord> = (0..40).map(record).collect();
+        let mut sorted = all.clone();
+        sorted.sort_by_key(|it| (it.timestamp, it.offset, it.partition.partition));
+
+        for count in [0, 1, 13, 40, 41] {
+            let mut kept = all.clone();
+            keep_newest(&mut kept, count);
+            kept.sort_unstable_by(print_order);
+            assert_eq!(kept, sorted[sorted.len().saturating_sub(count)..], "{count}");
+        }
+    }
 }
