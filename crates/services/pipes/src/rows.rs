@@ -295,6 +295,15 @@ impl RowReader {
         Self { options, input: Input::new(encoding, cursor), syntax, committed: cursor }
     }
 
+    /// Lets the values of CSV rows be JSON text, which is faster than a tree for a caller that only
+    /// needs [`Item::bytes`]. Such a row cannot get the types of a schema.
+    pub fn prefer_text(&mut self) {
+        if let Syntax::Csv(parser) = &mut self.syntax {
+            // Dates are converted in the tree.
+            parser.writes_text = self.options.dates.is_empty();
+        }
+    }
+
     /// Whether the reader has yet to find a header that its options do not describe.
     pub fn awaits_header(&self) -> bool {
         let Syntax::Csv(parser) = &self.syntax else { return false };

@@ -13,6 +13,7 @@ use super::lookahead::Lookahead;
 use super::notices::{ColumnProblem, NoticeKind, Notices};
 use super::totals::{self, ColumnSums, Totals};
 use super::{InputState, Row, RowError, RowFormat, RowOptions, missing_key, separator};
+use crate::json_text::{write_text, write_value};
 use crate::pipe_record::Payload;
 
 /// After this many values of one type, a cell of another type is an error. Fewer values are only the
@@ -32,6 +33,10 @@ pub(super) struct CsvParser {
     /// The line of a row with only empty cells, which is worth a warning if data follows it.
     empty_line: Option<u64>,
     pub(super) notices: Notices,
+    /// Whether a row's value is JSON text instead of a tree.
+    pub(super) writes_text: bool,
+    /// The length of the last such text, from which the next one gets its capacity.
+    text_bytes: usize,
 }
 
 /// The result of reading the row at the start of the buffered input.
@@ -65,6 +70,39 @@ impl Pending<'_> {
     }
 }
 
+/// The JSON object of a row, while its fields are added.
+enum RowObject {
+    Tree(Map<String, Value>),
+    Text(Vec<u8>),
+}
+
+impl RowObject {
+    /// Adds a field whose name no earlier one has.
+    fn add(&mut self, name: &str, value: Value) {
+        match self {
+            Self::Tree(fields) => drop(fields.insert(name.to_owned(), value)),
+            Self::Text(text) => {
+                let before = if text.is_empty() { b'{' } else { b',' };
+                text.push(before);
+                write_text(text, name);
+                text.push(b':');
+                write_value(text, &value);
+            }
+        }
+    }
+
+    fn finish(self) -> Payload {
+        match self {
+            Self::Tree(fields) => Payload::Json(fields.into()),
+            Self::Text(text) if text.is_empty() => Payload::Bytes("{}".into()),
+            Self::Text(mut text) => {
+                text.push(b'}');
+                Payload::Bytes(text.into())
+            }
+        }
+    }
+}
+
 /// Old Windows programs end a file with Ctrl-Z.
 fn is_blank(cell: &str) -> bool {
     matches!(cell.trim(), "" | "\u{1a}")
@@ -83,6 +121,8 @@ impl CsvParser {
             samples: None,
             empty_line: None,
             notices: Notices::default(),
+            writes_text: false,
+            text_bytes: 0,
         }
     }
 
@@ -341,7 +381,10 @@ impl CsvParser {
             None => None,
         };
 
-        let mut fields = Map::with_capacity(self.names.len());
+        let mut object = match self.writes_text {
+            true => RowObject::Text(Vec::with_capacity(self.text_bytes + self.text_bytes / 4)),
+            false => RowObject::Tree(Map::with_capacity(self.names.len())),
+        };
         let mut types = self.header.survey.iter_mut().flat_map(|survey| {
             survey.streaks.resize(survey.types.len(), 0);
             survey.types.iter_mut().zip(&mut survey.streaks)
@@ -381,7 +424,7 @@ impl CsvParser {
             if let Some(problem) = problem {
                 self.notices.add(NoticeKind::Column(name.clone(), problem), line);
             }
-            fields.insert(name.clone(), value);
+            object.add(name, value);
         }
         if is_short {
             self.notices.add(NoticeKind::ShortRow, line);
@@ -390,7 +433,10 @@ impl CsvParser {
             self.notices.add(NoticeKind::UnnamedColumn, line);
         }
 
-        let mut row = Row::valid(line, key, Payload::Json(fields.into()));
+        if let RowObject::Text(text) = &object {
+            self.text_bytes = text.len();
+        }
+        let mut row = Row::valid(line, key, object.finish());
         row.item.untyped = Some(options.decimal_mark);
         for (name, given) in self.names.iter().zip(&self.header.cells) {
             if name.len() != given.len() && !given.is_empty() {

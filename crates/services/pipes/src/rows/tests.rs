@@ -63,6 +63,12 @@ fn read_as(options: &RowOptions, bytes: &[u8], named: &'static Encoding) -> Vec<
             "{chunk} {restarts}"
         );
     }
+
+    let (encoding, mark) = encoding_of(bytes, Some(named));
+    let mut reader = RowReader::new(options.clone(), encoding, RowCheckpoint::start(mark as u64));
+    reader.prefer_text();
+    reader.push(&bytes[mark..]);
+    assert_eq!(cells::drain(&mut reader, InputState::Closed), rows, "as text");
     rows
 }
 
@@ -74,6 +80,14 @@ fn read(format: RowFormat, text: &str) -> Vec<String> {
 fn utf_16(text: &str, order: &'static Encoding) -> Vec<u8> {
     let bytes = if order == UTF_16LE { u16::to_le_bytes } else { u16::to_be_bytes };
     text.encode_utf16().flat_map(bytes).collect()
+}
+
+#[test]
+fn a_row_can_be_text_instead_of_a_tree() {
+    let mut reader = cells::reader_of(&cells::typed(), "id,a\\b,c\n1.50,\"x\"\"\ny\",\n");
+    reader.prefer_text();
+    let row = reader.next_row(InputState::Closed).expect("a row");
+    assert_eq!(row.item.value, Payload::Bytes(r#"{"id":1.50,"a\\b":"x\"\ny","c":null}"#.into()));
 }
 
 #[test]

@@ -281,7 +281,13 @@ impl<'a> RowSender<'a> {
             let bytes = read.0.map_err(unreadable)?;
             match &mut self.reader {
                 Some(reader) => reader.push(&bytes),
-                None => self.reader = Some(open(options.clone(), self.encoding, &bytes)?),
+                None => {
+                    let mut reader = open(options.clone(), self.encoding, &bytes)?;
+                    if self.schema.is_none() {
+                        reader.prefer_text();
+                    }
+                    self.reader = Some(reader);
+                }
             }
 
             if let Some(file) = file.take()
