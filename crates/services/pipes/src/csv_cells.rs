@@ -1,5 +1,7 @@
 //! Converts the text of a CSV cell to the type that a schema declares for its column.
 
+use std::collections::BTreeMap;
+
 use jiff::civil::Date;
 use keld_schemas::avro::{AvroSchema, Kind};
 use keld_schemas::{DataType, Leaf, LogicalType, Origin, TimeUnit, TimeValue, TypeTree, decimal};
@@ -31,32 +33,46 @@ enum CellSyntax {
     Json,
 }
 
-/// Converts a cell for the field `name` of `record`. Returns `None` for an empty cell that the field
-/// cannot hold, so that its default applies.
-pub(crate) fn convert(
-    cell: &str,
-    record: &TypeTree,
-    name: &str,
-    mark: DecimalMark,
-) -> Result<Option<Value>, String> {
-    let mut syntaxes = Vec::new();
-    let fields = record.encoding().record_fields().unwrap_or_default();
-    let by_json_name = || fields.iter().find(|it| it.json_name.as_deref() == Some(name));
-    if let Some(field) = fields.iter().find(|it| it.name == name).or_else(by_json_name) {
-        syntaxes.extend(field.is_nullable.then_some(CellSyntax::Empty));
-        add_syntaxes(record.field(&field.name), &mut syntaxes);
+/// The sorted syntaxes of each field of a record, by the names that a column may have.
+#[derive(Clone, Debug)]
+pub(crate) struct CellConverter(BTreeMap<String, Vec<CellSyntax>>);
+
+impl CellConverter {
+    pub(crate) fn new(record: &TypeTree) -> Self {
+        let fields = record.encoding().record_fields().unwrap_or_default();
+        let names = fields.iter().map(|it| (&it.name, it));
+        let json_names = fields.iter().filter_map(|it| Some((it.json_name.as_ref()?, it)));
+
+        // A field's own name comes before another's JSON name.
+        let mut columns = BTreeMap::new();
+        for (name, field) in names.chain(json_names) {
+            let mut syntaxes = Vec::from_iter(field.is_nullable.then_some(CellSyntax::Empty));
+            add_syntaxes(record.field(&field.name), &mut syntaxes);
+            syntaxes.sort_unstable();
+            columns.entry(name.clone()).or_insert(syntaxes);
+        }
+        Self(columns)
     }
 
-    syntaxes.sort_unstable();
-    let Some(last) = syntaxes.last() else { return Ok(Some(cell.into())) };
-    let text = cell.trim();
-    let is_nullable = syntaxes.contains(&CellSyntax::Empty);
-    if is_nullable && !syntaxes.contains(&CellSyntax::Text) && is_placeholder(text) {
-        return Ok(Some(Value::Null));
-    }
-    match syntaxes.iter().find_map(|it| it.parse(cell, mark)) {
-        None if !text.is_empty() => Err(format!("`{cell:.40}` is not {}", last.name(mark))),
-        value => Ok(value),
+    /// Converts a cell for the field `name`. Returns `None` for an empty cell that the field
+    /// cannot hold, so that its default applies.
+    pub(crate) fn convert(
+        &self,
+        cell: &str,
+        name: &str,
+        mark: DecimalMark,
+    ) -> Result<Option<Value>, String> {
+        let syntaxes = self.0.get(name).map(Vec::as_slice).unwrap_or_default();
+        let Some(last) = syntaxes.last() else { return Ok(Some(cell.into())) };
+        let text = cell.trim();
+        let is_nullable = syntaxes.contains(&CellSyntax::Empty);
+        if is_nullable && !syntaxes.contains(&CellSyntax::Text) && is_placeholder(text) {
+            return Ok(Some(Value::Null));
+        }
+        match syntaxes.iter().find_map(|it| it.parse(cell, mark)) {
+            None if !text.is_empty() => Err(format!("`{cell:.40}` is not {}", last.name(mark))),
+            value => Ok(value),
+        }
     }
 }
 

@@ -21,9 +21,9 @@ pub use self::avro_units::StringInput;
 use self::avro_units::{UnitConverter, has_doubtful_count};
 pub use self::first_units::FirstUnits;
 use self::protobuf_bytes::BytesConverter;
-use crate::avro_paths::{ITEMS, child_type, fields_of};
+use crate::avro_paths::{ITEMS, child_type, record_of};
 use crate::change_event::is_keld_source;
-use crate::csv_cells;
+use crate::csv_cells::{self, CellConverter};
 use crate::error::RecordError;
 use crate::pipe_record::{DecimalMark, Item, Payload};
 
@@ -38,6 +38,8 @@ pub struct RegisteredSchema {
     document: OnceLock<Value>,
     /// The declared types, built when the first record needs them.
     types: OnceLock<TypeTree>,
+    /// Built when the first CSV row needs it.
+    cells: OnceLock<CellConverter>,
     /// Whether this is an Avro schema with a decimal, which also takes numbers and numerals.
     has_decimals: bool,
     /// Whether this is an Avro schema with a date or a time.
@@ -61,6 +63,7 @@ impl RegisteredSchema {
             schema,
             document: OnceLock::new(),
             types: OnceLock::new(),
+            cells: OnceLock::new(),
             has_decimals,
             has_times,
             is_plain,
@@ -138,8 +141,8 @@ impl RegisteredSchema {
     pub(crate) fn has_default(&self, parent: &[String], name: &str) -> bool {
         let Schema::Avro(schema) = &*self.schema else { return false };
         let record = parent.iter().try_fold(schema.root(), |id, name| child_type(schema, id, name));
-        let fields = record.and_then(|id| fields_of(schema, id)).unwrap_or_default();
-        fields.iter().any(|field| field.name == name && field.default.is_some())
+        let field = record.and_then(|id| record_of(schema, id)?.find_field(name, 0));
+        field.is_some_and(|(_, field)| field.default.is_some())
     }
 
     /// The document of a JSON Schema, or else null.
@@ -247,13 +250,14 @@ impl RegisteredSchema {
     }
 
     fn typed(&self, cells: &Map<String, Value>, mark: DecimalMark) -> Result<Value, RecordError> {
-        let types = self.types();
-        let mut fields = Map::new();
+        let converter = self.cells.get_or_init(|| CellConverter::new(self.types()));
+        let mut fields = Map::with_capacity(cells.len());
         for (name, cell) in cells {
             let value = match cell {
                 Value::String(_) | Value::Null => {
                     let text = cell.as_str().unwrap_or_default();
-                    let value = csv_cells::convert(text, types, name, mark)
+                    let value = converter
+                        .convert(text, name, mark)
                         .map_err(|reason| RecordError::Cell { column: name.clone(), reason })?;
                     value.and_then(|it| self.restricted(name, it))
                 }
@@ -393,6 +397,14 @@ mod tests {
         let found = typed(Format::Json, schema, r#"{"a":"1","b":"1","c":""}"#, DecimalMark::Point);
         assert_eq!(found.as_deref(), Ok(r#"{"a":1,"b":"1"}"#));
         assert!(typed(Format::Json, schema, r#"{"a":"3"}"#, DecimalMark::Point).is_err());
+    }
+
+    #[test]
+    fn a_column_may_have_the_json_name_of_a_protobuf_field() {
+        let schema = r#"syntax = "proto3"; message R { bool is_paid = 1; double unit_price = 2; }"#;
+        let row = r#"{"unitPrice":"1,5","is_paid":"TRUE"}"#;
+        let found = typed(Format::Protobuf, schema, row, DecimalMark::Comma);
+        assert_eq!(found.as_deref(), Ok(r#"{"unit_price":1.5,"is_paid":true}"#));
     }
 
     #[test]

@@ -182,7 +182,9 @@ pub(super) fn is_no_value(text: &str) -> bool {
 /// Whether `text` stands for a missing value in a column that is not text.
 pub(crate) fn is_placeholder(text: &str) -> bool {
     let mut all = NO_VALUE.into_iter().chain(NO_NUMBER.split(' '));
-    text.len() < 10 && all.any(|it| it.eq_ignore_ascii_case(text))
+    // No placeholder ends with a digit, and most cells do.
+    let is_numeric = text.as_bytes().last().is_some_and(u8::is_ascii_digit);
+    text.len() < 10 && !is_numeric && all.any(|it| it.eq_ignore_ascii_case(text))
 }
 
 pub(super) fn is_formula_error(text: &str) -> bool {
