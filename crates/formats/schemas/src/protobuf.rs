@@ -354,6 +354,15 @@ impl File {
     }
 }
 
+/// The name of `field` in the standard JSON mapping.
+fn json_name(field: &Field) -> Option<String> {
+    match field.options.iter().find(|option| option.name == "json_name").map(|it| &it.value) {
+        Some(Value::Text(name)) => Some(name.clone()),
+        Some(_) => None,
+        None => Some(camel_case(&field.name)),
+    }
+}
+
 /// Returns the default JSON name of a field: `some_name` becomes `someName`.
 fn camel_case(name: &str) -> String {
     let mut parts = name.split('_');

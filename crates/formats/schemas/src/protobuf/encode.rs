@@ -77,11 +77,15 @@ impl ProtobufSchema {
         }
         let fields = value.as_object().ok_or_else(|| mismatch(path, "an object", value))?;
         let mut out = Writer(Vec::with_capacity(fields.len() * FIELD_CAPACITY));
-        let mut cursor = 0;
-        for (index, (key, value)) in fields.iter().enumerate() {
+        let mut next = 0;
+        for (key, value) in fields {
             // The input usually has the order of the schema.
-            let field = message.fields.get(index).filter(|field| field.name == *key);
-            let field = field.or_else(|| message.field_for_key(key, &mut cursor));
+            let found = match message.fields.get(next) {
+                Some(field) if field.name == *key => Some((next, field)),
+                _ => self.names.field(name, key),
+            };
+            next = found.map_or(next, |(position, _)| position + 1);
+            let field = found.map(|(_, field)| field);
             if matches!(value, Json::Null)
                 && !field.is_some_and(|field| self.holds_null(field, name))
             {

@@ -1,7 +1,7 @@
 //! Finds the field of a message that a JSON key or a field number stands for.
 
 use super::name_resolution::ResolvedType;
-use super::{Field, Label, Message, ProtobufSchema, Value, camel_case};
+use super::{Field, Label, Message, ProtobufSchema};
 
 /// The well-known types that take any JSON as their content, and not as their fields.
 const JSON_TYPES: [&str; 3] =
@@ -20,15 +20,16 @@ impl ProtobufSchema {
     /// Whether the path `parent` leads from the file's first message to a message that declares
     /// the field `key`. A map and a `Struct` take any key, but declare none.
     pub fn has_field(&self, parent: &[PathStep<'_>], key: &str) -> bool {
-        self.message_at(parent).is_some_and(|message| message.field_for_key(key, &mut 0).is_some())
+        self.message_at(parent).is_some_and(|name| self.names.field(&name, key).is_some())
     }
 
-    fn message_at(&self, path: &[PathStep<'_>]) -> Option<&Message> {
-        let (mut message, mut scope) = self.message(&[0]).ok()?;
+    /// The full name of the message at `path`.
+    fn message_at(&self, path: &[PathStep<'_>]) -> Option<String> {
+        let (_, mut scope) = self.message(&[0]).ok()?;
         let mut steps = path.iter();
         while let Some(step) = steps.next() {
             let PathStep::Key(key) = step else { return None };
-            let field = message.field_for_key(key, &mut 0)?;
+            let (_, field) = self.names.field(&scope, key)?;
 
             // A map and a repeated field take one more step to their values.
             let found = match self.names.map_type(field, &scope) {
@@ -43,18 +44,18 @@ impl ProtobufSchema {
                     self.names.find(field.type_name(), &scope)
                 }
             };
-            let (name, ResolvedType::Message(inner)) = found? else { return None };
+            let (name, ResolvedType::Message(_)) = found? else { return None };
             if JSON_TYPES.contains(&name.as_str()) {
                 return None;
             }
-            (message, scope) = (inner, name);
+            scope = name;
         }
-        Some(message)
+        Some(scope)
     }
 }
 
 impl Message {
-    /// Finds a field by a unique name or number. The search starts at `cursor`, which is 0 or the
+    /// Finds a field by its unique number. The search starts at `cursor`, which is 0 or the
     /// position that the last search left. Fields in their declared order thus take one pass.
     pub(super) fn find_field(
         &self,
@@ -70,22 +71,6 @@ impl Message {
             }
         }
         self.oneofs.iter().flat_map(|oneof| &oneof.fields).find(|&field| is_wanted(field))
-    }
-
-    /// The field with the name `key`, or else with that JSON name. `cursor` is that of
-    /// [`Self::find_field`].
-    pub(super) fn field_for_key(&self, key: &str, cursor: &mut usize) -> Option<&Field> {
-        let named = self.find_field(cursor, |field| field.name == key);
-        named.or_else(|| self.all_fields().find(|field| json_name(field).as_deref() == Some(key)))
-    }
-}
-
-/// The name of `field` in the standard JSON mapping.
-pub(super) fn json_name(field: &Field) -> Option<String> {
-    match field.options.iter().find(|option| option.name == "json_name").map(|it| &it.value) {
-        Some(Value::Text(name)) => Some(name.clone()),
-        Some(_) => None,
-        None => Some(camel_case(&field.name)),
     }
 }
 

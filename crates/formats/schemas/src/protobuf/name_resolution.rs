@@ -2,10 +2,12 @@
 
 use super::parse::NUMBER_MAX;
 use super::{
-    Constant, Definition, Enum, Extend, Field, FieldType, File, Message, Reserved, Value, is_scalar,
+    Constant, Definition, Enum, Extend, Field, FieldType, File, Message, Reserved, Value,
+    is_scalar, json_name,
 };
 use crate::SchemaError;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::OnceLock;
 
 /// The field numbers reserved for the Protobuf implementation.
 const IMPLEMENTATION_RESERVED: std::ops::RangeInclusive<i32> = 19_000..=19_999;
@@ -13,7 +15,10 @@ const IMPLEMENTATION_RESERVED: std::ops::RangeInclusive<i32> = 19_000..=19_999;
 /// The definitions of a file and its imports by full name, without a leading dot. Nested types have
 /// their own entries, and are left out of their parents.
 #[derive(Debug, Default)]
-pub(super) struct Names(BTreeMap<String, Definition>);
+pub(super) struct Names(BTreeMap<String, (Definition, OnceLock<FieldPositions>)>);
+
+/// The position of each field in [`Message::all_fields`], by its name and by its JSON name.
+type FieldPositions = BTreeMap<String, usize>;
 
 /// The definition that a type name resolves to.
 #[derive(Clone, Copy, Debug)]
@@ -48,21 +53,40 @@ impl Names {
                 }
                 Definition::Enum(definition) => within(scope, &definition.name),
             };
-            self.0.insert(full, definition);
+            self.0.insert(full, (definition, OnceLock::new()));
         }
     }
 
     /// Looks up a Protobuf message or enum by its full name.
     pub(super) fn get(&self, full: &str) -> Option<ResolvedType<'_>> {
-        Some(match self.0.get(full)? {
+        Some(match &self.0.get(full)?.0 {
             Definition::Message(message) => ResolvedType::Message(message),
             Definition::Enum(_) => ResolvedType::Enum,
         })
     }
 
+    /// The field of the message `full` that has the name `key`, or else that JSON name, with its
+    /// position in [`Message::all_fields`].
+    pub(super) fn field(&self, full: &str, key: &str) -> Option<(usize, &Field)> {
+        let (Definition::Message(message), positions) = self.0.get(full)? else { return None };
+        let positions = positions.get_or_init(|| {
+            let fields = || message.all_fields().enumerate();
+            let names = fields().map(|(position, it)| (it.name.clone(), position));
+            let json_names = fields().filter_map(|(position, it)| Some((json_name(it)?, position)));
+            let mut positions = FieldPositions::new();
+            for (name, position) in names.chain(json_names) {
+                positions.entry(name).or_insert(position);
+            }
+            positions
+        });
+
+        let position = *positions.get(key)?;
+        Some((position, message.all_fields().nth(position)?))
+    }
+
     fn constants(&self, full: &str) -> &[Constant] {
         match self.0.get(full) {
-            Some(Definition::Enum(definition)) => &definition.constants,
+            Some((Definition::Enum(definition), _)) => &definition.constants,
             _ => &[],
         }
     }

@@ -1,8 +1,7 @@
 //! Builds the [`TypeTree`] of a message type, and that of one message's plain JSON form.
 
-use super::field_lookup::json_name;
 use super::name_resolution::ResolvedType;
-use super::{Field, Label, Message, ProtobufSchema, is_scalar};
+use super::{Field, Label, Message, ProtobufSchema, is_scalar, json_name};
 use crate::type_tree::{DECLARED_DEPTH_MAX, DECLARED_TYPES_MAX};
 use crate::{BinaryForm, DataType, Leaf, Origin, RecordField, TypeTree, TypedValue, Zone};
 

@@ -245,3 +245,13 @@ fn protobuf_fields_are_found_in_any_order() {
     let with_defaults = framed.to_resolved_json(&schema, None).unwrap();
     assert_eq!(String::from_utf8_lossy(&with_defaults), r#"{"b":[2],"e":0,"a":0,"d":""}"#);
 }
+
+#[test]
+fn a_protobuf_field_name_comes_before_the_json_name_of_another_field() {
+    let file = r#"syntax = "proto3"; package p; message M { int32 a_b = 1; int32 aB = 2;
+        int32 c_d = 3; int32 e = 4 [json_name = "f"]; oneof choice { int32 g_h = 5; } }"#;
+    let schema = Schema::parse(Format::Protobuf, file, &[]).unwrap();
+    let value = Json::parse(r#"{"gH":5,"aB":2,"unknown":null,"f":4,"cD":3}"#).unwrap();
+    let data = schema.write_data(&value).unwrap();
+    assert_eq!(schema.read_data(&data).unwrap().to_text(), r#"{"g_h":5,"aB":2,"e":4,"c_d":3}"#);
+}
