@@ -253,12 +253,16 @@ impl<'a> Decoder<'a> {
         }
 
         // Serializers write fields by number, so one pass usually finds them in their final order.
-        let is_sorted = sent.is_sorted_by_key(|it| it.0);
-        let is_ordered = is_sorted
+        let is_ordered = sent.is_sorted_by_key(|it| it.0)
             && message.oneofs.is_empty()
             && message.fields.is_sorted_by_key(|it| it.number);
         let mut range = 0..0;
         let mut ranks = Vec::new();
+        let mut by_number: Vec<(u32, usize)> = Vec::new();
+        if !is_ordered {
+            by_number.extend(sent.iter().enumerate().map(|(position, it)| (it.0, position)));
+            by_number.sort_unstable();
+        }
 
         let no_rivals: &[Field] = &[];
         let outside = message.fields.iter().map(|field| (field, no_rivals));
@@ -272,13 +276,9 @@ impl<'a> Decoder<'a> {
 
             range = if is_ordered {
                 sorted_range(&sent, range.start, field)
-            } else if is_sorted && rivals.is_empty() {
-                let start = sent.partition_point(|it| i64::from(it.0) < i64::from(field.number));
-                let found = sorted_range(&sent, start, field);
-                // Unsent fields share the last rank, so that they keep their declared order.
-                if found.is_empty() { sent.len()..sent.len() } else { found }
             } else {
-                first_position(&sent, field, rivals).unwrap_or(sent.len())..sent.len()
+                // Unsent fields share the last rank, so that they keep their declared order.
+                unordered_range(&by_number, field, rivals).unwrap_or(sent.len()..sent.len())
             };
             let value = match (&sent[range.clone()], &field.of) {
                 ([], _) => match self.unsent(field, scope, rivals, depth)? {
@@ -522,9 +522,14 @@ fn time(name: &str, entries: &Entries<'_>) -> Option<TypedValue<'static>> {
 fn add_missing<'a>(value: &mut TypedValue<'a>, read: TypedValue<'a>) {
     match (value, read) {
         (TypedValue::Record(fields), TypedValue::Record(read)) => {
+            // Both have their common fields in nearly the same order.
+            let mut start = 0;
             for (name, read) in read {
-                match fields.iter().position(|(known, _)| *known == name) {
-                    Some(index) => add_missing(&mut fields[index].1, read),
+                match (start..fields.len()).chain(0..start).find(|it| fields[*it].0 == name) {
+                    Some(index) => {
+                        add_missing(&mut fields[index].1, read);
+                        start = index;
+                    }
                     None => fields.push((name, read)),
                 }
             }
@@ -554,13 +559,25 @@ fn sorted_range(sent: &[(u32, Raw<'_>)], from: usize, field: &Field) -> Range<us
     start..start + length
 }
 
-/// The first position of `field` in `sent` that no later field of its `oneof`, `rivals`, clears.
-fn first_position(sent: &[(u32, Raw<'_>)], field: &Field, rivals: &[Field]) -> Option<usize> {
-    let is_rival =
-        |number: u32| !has_number(field, number) && rivals.iter().any(|it| has_number(it, number));
-    let cleared = rivals.first().and_then(|_| sent.iter().rposition(|it| is_rival(it.0)));
-    let start = cleared.map_or(0, |position| position + 1);
-    Some(start + sent.iter().skip(start).position(|it| has_number(field, it.0))?)
+/// The wire positions from the first value of `field` that no later field of its `oneof`, `rivals`,
+/// clears to its last value. `by_number` has the number and the position of each value, sorted.
+fn unordered_range(
+    by_number: &[(u32, usize)],
+    field: &Field,
+    rivals: &[Field],
+) -> Option<Range<usize>> {
+    let values = |number: i32| {
+        let start = by_number.partition_point(|it| i64::from(it.0) < i64::from(number));
+        let end = by_number.partition_point(|it| i64::from(it.0) <= i64::from(number));
+        &by_number[start..end]
+    };
+    let own = values(field.number);
+    let last = own.last()?.1;
+
+    let others = rivals.iter().filter(|it| it.number != field.number);
+    let cleared = others.filter_map(|it| values(it.number).last()).map(|it| it.1).max();
+    let first = own.iter().find(|it| cleared.is_none_or(|cleared| it.1 > cleared))?.1;
+    Some(first..last + 1)
 }
 
 fn values_of<'a>(sent: &[(u32, Raw<'a>)], number: i32) -> impl Iterator<Item = Raw<'a>> {

@@ -1,5 +1,7 @@
 //! Builds the [`TypeTree`] of a message type, and that of one message's plain JSON form.
 
+use std::collections::BTreeMap;
+
 use super::name_resolution::ResolvedType;
 use super::{Field, Label, Message, ProtobufSchema, is_scalar, json_name};
 use crate::type_tree::{DECLARED_DEPTH_MAX, DECLARED_TYPES_MAX};
@@ -107,20 +109,20 @@ impl ProtobufSchema {
         match (scope, value) {
             ("google.protobuf.Timestamp", _) => TypeTree::Leaf(Leaf::Timestamp),
             ("google.protobuf.Duration", _) => TypeTree::Leaf(Leaf::Duration),
-            (_, TypedValue::Record(_)) if !message.all_fields().all(is_plain) => {
-                let fields =
-                    message.all_fields().map(|it| (&*it.name, self.field_types(it, scope, value)));
+            (_, TypedValue::Record(entries)) if !message.all_fields().all(is_plain) => {
+                let values: BTreeMap<&str, &TypedValue<'_>> =
+                    entries.iter().map(|(name, it)| (&**name, it)).collect();
+                let fields = message.all_fields().filter(|it| !is_plain(it)).map(|field| {
+                    let name = field.name.as_str();
+                    (name, self.field_types(field, scope, values.get(name).copied()))
+                });
                 TypeTree::object(fields, &TypeTree::Plain)
             }
             _ => TypeTree::Plain,
         }
     }
 
-    fn field_types(&self, field: &Field, scope: &str, parent: &TypedValue<'_>) -> TypeTree {
-        if is_plain(field) {
-            return TypeTree::Plain;
-        }
-
+    fn field_types(&self, field: &Field, scope: &str, value: Option<&TypedValue<'_>>) -> TypeTree {
         let of = field.type_name();
         let resolved = self.names.find(of, scope);
         let single = |value: &TypedValue<'_>| match &resolved {
@@ -128,8 +130,7 @@ impl ProtobufSchema {
             Some((name, ResolvedType::Message(inner))) => self.message_types(inner, name, value),
             _ => TypeTree::Plain,
         };
-        let entry = parent.entries().unwrap_or_default().iter().find(|it| it.0 == field.name);
-        match entry.map_or(&TypedValue::Null, |(_, value)| value.without_union()) {
+        match value.map_or(&TypedValue::Null, |it| it.without_union()) {
             TypedValue::Map(entries) => {
                 let entries = entries.iter().map(|(key, it)| (&**key, single(it)));
                 TypeTree::object(entries, &single(&TypedValue::Null))

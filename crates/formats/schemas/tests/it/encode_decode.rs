@@ -255,3 +255,13 @@ fn a_protobuf_field_name_comes_before_the_json_name_of_another_field() {
     let data = schema.write_data(&value).unwrap();
     assert_eq!(schema.read_data(&data).unwrap().to_text(), r#"{"g_h":5,"aB":2,"e":4,"c_d":3}"#);
 }
+
+#[test]
+fn interleaved_protobuf_values_merge_and_the_last_field_of_a_oneof_wins() {
+    let file = r#"syntax = "proto3"; message M { int32 a = 1; repeated int32 b = 2;
+        oneof choice { int32 x = 3; int32 y = 4; } }"#;
+    let schema = Schema::parse(Format::Protobuf, file, &[]).unwrap();
+    // x = 1, b = 2, a = 3, y = 4, b = 5, x = 6, a = 7
+    let data = [0, 24, 1, 16, 2, 8, 3, 32, 4, 16, 5, 24, 6, 8, 7];
+    assert_eq!(schema.read_data(&data).unwrap().to_text(), r#"{"b":[2,5],"a":7,"x":6}"#);
+}
