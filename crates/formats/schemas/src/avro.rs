@@ -117,6 +117,8 @@ pub struct Record {
     pub fields: Vec<Field>,
     /// The positions in `fields`, sorted by the name of their field. Names are unique.
     by_name: Vec<usize>,
+    /// Whether any field has an alias.
+    has_aliases: bool,
 }
 
 /// A field of an Avro record type.
@@ -295,7 +297,8 @@ impl Record {
     fn new(is_error: bool, fields: Vec<Field>) -> Self {
         let mut by_name: Vec<usize> = (0..fields.len()).collect();
         by_name.sort_unstable_by_key(|position| fields[*position].name.as_str());
-        Self { is_error, fields, by_name }
+        let has_aliases = fields.iter().any(|field| !field.aliases.is_empty());
+        Self { is_error, fields, by_name, has_aliases }
     }
 
     /// The field `name` and its position. The position `likely` is tried first, because values and
@@ -308,6 +311,16 @@ impl Record {
         let rank = self.by_name.binary_search_by(|it| self.fields[*it].name.as_str().cmp(name));
         let position = self.by_name[rank.ok()?];
         Some((position, &self.fields[position]))
+    }
+
+    /// The first field that has the name of `other` as an alias or the reverse, and its position.
+    fn find_alias(&self, other: &Field) -> Option<(usize, &Field)> {
+        if !self.has_aliases {
+            let named = other.aliases.iter().filter_map(|alias| self.find_field(alias, 0));
+            return named.min_by_key(|(position, _)| *position);
+        }
+        let mut fields = self.fields.iter().enumerate();
+        fields.find(|(_, it)| it.aliases.contains(&other.name) || other.aliases.contains(&it.name))
     }
 
     /// The first of `names` that is not the name of a field.

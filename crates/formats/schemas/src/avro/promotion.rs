@@ -5,7 +5,7 @@
 use std::borrow::Cow;
 
 use super::decode::{invalid, typed_integer, within};
-use super::resolution::{is_alias, is_same_record};
+use super::resolution::is_same_record;
 use super::{AvroSchema, Kind, Type, TypeId};
 use crate::{Leaf, LogicalType, SchemaError, TypedValue, convert_count, decimal};
 
@@ -112,11 +112,9 @@ impl Promoter<'_> {
                     for (index, (field, (_, value))) in
                         written.fields.iter().zip(values).enumerate()
                     {
-                        let target = read
-                            .find_field(&field.name, index)
-                            .map(|(_, it)| it)
-                            .or_else(|| read.fields.iter().find(|it| is_alias(field, it)));
-                        if let Some(target) = target {
+                        let target =
+                            read.find_field(&field.name, index).or_else(|| read.find_alias(field));
+                        if let Some((_, target)) = target {
                             self.visit(field.of, target.of, value)
                                 .map_err(|it| within(field, it))?;
                         }

@@ -190,8 +190,7 @@ impl<'a> Resolution<'a> {
             return Some(());
         }
 
-        let pairs = || written.fields.iter().enumerate();
-        let alias = (self.wanted)(field).then(|| pairs().find(|(_, it)| is_alias(it, field)))?;
+        let alias = (self.wanted)(field).then(|| written.find_alias(field))?;
         let mut budget = DEFAULT_VALUES_MAX;
         let mut value = match alias {
             Some((index, _)) => fields.get(index)?.1.clone(),
@@ -211,11 +210,6 @@ impl<'a> Resolution<'a> {
         fields.push((Cow::Borrowed(field.name.as_str()), value));
         Some(())
     }
-}
-
-/// Whether one field has the other's name among its aliases.
-pub(super) fn is_alias(written: &Field, read: &Field) -> bool {
-    read.aliases.contains(&written.name) || written.aliases.contains(&read.name)
 }
 
 /// A view's reader is older than later records, so the aliases of both sides count.

@@ -265,3 +265,21 @@ fn interleaved_protobuf_values_merge_and_the_last_field_of_a_oneof_wins() {
     let data = [0, 24, 1, 16, 2, 8, 3, 32, 4, 16, 5, 24, 6, 8, 7];
     assert_eq!(schema.read_data(&data).unwrap().to_text(), r#"{"b":[2,5],"a":7,"x":6}"#);
 }
+
+#[test]
+fn a_field_with_several_aliases_reads_the_first_of_the_writers_fields() {
+    let record = |fields: &str| {
+        let text = format!(r#"{{"type":"record","name":"R","fields":[{fields}]}}"#);
+        keld_schemas::avro::AvroSchema::parse(&text, &[], true).unwrap()
+    };
+    let reader = record(r#"{"name":"n","type":"int","aliases":["a","z"]}"#);
+    for fields in [
+        r#"{"name":"z","type":"int"},{"name":"a","type":"int"}"#,
+        r#"{"name":"z","type":"int"},{"name":"a","type":"int","aliases":["n"]}"#,
+    ] {
+        let writer = record(fields);
+        let mut value = writer.decode(&[2, 4]).unwrap();
+        reader.resolve(&writer, &mut value);
+        assert_eq!(value.to_json_text(|_| None), r#"{"z":1,"a":2,"n":1}"#);
+    }
+}
