@@ -258,12 +258,13 @@ impl TargetTable {
         types: &TypeTree,
     ) -> Result<Vec<&TargetColumn>, UpsertError> {
         let mut unchanged = Vec::new();
+        let mut cursor = 0;
         for (name, value) in fields {
-            let is_unset = value.is_null() || item.absent_fields.contains(&name);
-            if is_unset && self.column(&name).is_none() {
+            let column = self.column_from(&mut cursor, &name);
+            if column.is_none() && (value.is_null() || item.absent_fields.contains(&name)) {
                 continue;
             }
-            let column = self.column(&name).ok_or_else(|| {
+            let column = column.ok_or_else(|| {
                 UpsertError::Table(format!(
                     "table {} has no column {name}: add it, or drop the field with the transform \
                      `remove .{name}`",
@@ -311,14 +312,25 @@ impl TargetTable {
 
     /// The sorted names of the fields of `row` that a statement may set.
     fn writable_names(&self, row: &Fields) -> Vec<String> {
-        let names = row.keys().filter(|name| self.writable(name) != Writable::Never);
+        let mut cursor = 0;
+        let names = row.keys().filter(|name| {
+            self.column_from(&mut cursor, name).is_some_and(|it| it.writable != Writable::Never)
+        });
         let mut names: Vec<String> = names.cloned().collect();
         names.sort_unstable();
         names
     }
 
     fn column(&self, name: &str) -> Option<&TargetColumn> {
-        self.columns.iter().find(|column| column.name == name)
+        self.column_from(&mut 0, name)
+    }
+
+    /// Finds a column. The search starts at `cursor`, where the last one ended, so that fields in the
+    /// order of the table take one pass.
+    fn column_from(&self, cursor: &mut usize, name: &str) -> Option<&TargetColumn> {
+        let mut positions = (*cursor..self.columns.len()).chain(0..*cursor);
+        *cursor = positions.find(|it| self.columns[*it].name == name)?;
+        self.columns.get(*cursor)
     }
 
     fn writable(&self, name: &str) -> Writable {

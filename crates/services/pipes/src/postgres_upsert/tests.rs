@@ -43,6 +43,13 @@ fn statements(items: &[Item]) -> Vec<String> {
 }
 
 #[test]
+fn fields_find_their_columns_in_any_order() {
+    let row = json!({ "day": null, "unknown": null, "note": "x", "id": 1 });
+    let sql = statements(&[item(json!(1), row)]);
+    assert!(sql[0].starts_with("INSERT INTO shop.orders (day, id, note) "), "{sql:?}");
+}
+
+#[test]
 fn changes_to_the_same_key_are_merged() {
     let mut sql = statements(&[
         item(json!({ "id": 1 }), json!({ "note": "old", "day": 1 })),
