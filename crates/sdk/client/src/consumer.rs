@@ -416,6 +416,11 @@ impl Consumer {
         }
     }
 
+    /// Returns the offset of the next record to be consumed, unless it has yet to be looked up.
+    pub fn known_position(&self, partition: &TopicPartition) -> Option<Offset> {
+        self.assigned.get(partition)?.position
+    }
+
     /// Returns the consumer lag: the high watermark of the last fetch minus the position.
     pub fn lag(&self, partition: &TopicPartition) -> Option<i64> {
         let assigned = self.assigned.get(partition)?;

@@ -234,6 +234,7 @@ impl Consumer {
 
     fn fetch_request(&self, partitions: &[Wanted], metadata: &ClusterMetadata) -> FetchRequest {
         let mut topics: Vec<FetchTopic> = Vec::new();
+        let mut places: BTreeMap<(TopicId, &str), usize> = BTreeMap::new();
         for (_, partition, from) in partitions {
             let epoch = self.client.fencing_epoch(leader_epoch(metadata, partition));
             let entry = FetchPartition {
@@ -245,14 +246,13 @@ impl Consumer {
                 partition_max_bytes: self.config.partition_fetch_bytes_max,
                 ..FetchPartition::default()
             };
-            let topic_id = from.topic_id.uuid();
             let name = partition.topic.as_str();
-            match topics.iter_mut().find(|it| it.topic_id == topic_id && it.topic.as_str() == name)
-            {
+            let place = *places.entry((from.topic_id, name)).or_insert(topics.len());
+            match topics.get_mut(place) {
                 Some(topic) => topic.partitions.push(entry),
                 None => topics.push(FetchTopic {
                     topic: Str::from(name),
-                    topic_id,
+                    topic_id: from.topic_id.uuid(),
                     partitions: vec![entry],
                     ..FetchTopic::default()
                 }),

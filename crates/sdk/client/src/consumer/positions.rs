@@ -65,8 +65,10 @@ impl Consumer {
         let wanted: BTreeMap<TopicPartition, OffsetSpec> = self
             .assigned
             .iter()
+            .filter_map(|(partition, assigned)| {
+                assigned.reset.map(|spec| (partition.clone(), spec))
+            })
             .filter(|(partition, _)| !self.client.has_abandoned_partition(partition))
-            .filter_map(|(partition, assigned)| Some((partition.clone(), assigned.reset?)))
             .collect();
         if wanted.is_empty() {
             return Ok(());

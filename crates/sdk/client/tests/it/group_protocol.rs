@@ -64,6 +64,7 @@ async fn partitions_move_only_after_their_revocation(group: TestGroup) {
     assert_eq!(first.take_events(), [RebalanceEvent::Revoked(moved.clone())]);
     for partition in &moved {
         assert_eq!(second.position(partition).await, Ok(Offset::new(1)), "{partition}");
+        assert_eq!(second.known_position(partition), Some(Offset::new(1)), "{partition}");
     }
 
     second.close(TIMEOUT).await.expect("it leaves");

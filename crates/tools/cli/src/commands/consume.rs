@@ -606,7 +606,12 @@ impl Reading<'_> {
         if end <= 0 {
             return Ok(0);
         }
-        match self.receiving.consumer.position(partition).await {
+        // A lookup passes over all partitions, and this runs for each of them after every poll.
+        let found = match self.receiving.consumer.known_position(partition) {
+            Some(known) => Ok(known),
+            None => self.receiving.consumer.position(partition).await,
+        };
+        match found {
             Ok(position) if position.get() >= end => Ok(position.get()),
             _ if self.client.omit_if_abandoned(partition) => Ok(end),
             position => Ok(position?.get()),
