@@ -5,6 +5,8 @@ use keld_env::File;
 use smallvec::SmallVec;
 use std::sync::Arc;
 
+const PREFIX_BYTES: usize = size_of::<i32>();
+
 /// A contiguous part of a response.
 #[derive(Clone, Debug)]
 pub enum Part {
@@ -21,11 +23,13 @@ pub enum Part {
     },
 }
 
-/// A response header and body, without the length prefix.
+/// A response header and body. The connection adds the length prefix unless the frame has one.
 #[derive(Clone, Debug, Default)]
 pub struct Frame {
     parts: SmallVec<Part, 1>,
+    /// The bytes of all parts.
     length: usize,
+    has_prefix: bool,
 }
 
 impl Part {
@@ -44,6 +48,12 @@ impl Frame {
         Self::default()
     }
 
+    /// Creates an empty frame whose first part will begin with the length prefix. That saves an
+    /// allocation and a `writev` slice.
+    pub fn prefixed() -> Self {
+        Self { has_prefix: true, ..Self::default() }
+    }
+
     /// Appends a part to the response frame. Empty parts are skipped.
     pub fn push(&mut self, part: Part) {
         let length = part.length();
@@ -53,8 +63,10 @@ impl Frame {
         }
     }
 
-    /// Returns the frame as contiguous bytes, or `None` if it contains a file range.
+    /// Returns the frame as contiguous bytes without the length prefix, or `None` if it contains a
+    /// file range.
     pub fn into_bytes(self) -> Option<Bytes> {
+        let start = self.length - self.length();
         let mut parts = Vec::with_capacity(self.parts.len());
         for part in self.parts {
             match part {
@@ -62,12 +74,18 @@ impl Frame {
                 Part::File { .. } => return None,
             }
         }
-        Some(if parts.len() == 1 { parts.pop().unwrap_or_default() } else { parts.concat().into() })
+        let all: Bytes =
+            if parts.len() == 1 { parts.pop().unwrap_or_default() } else { parts.concat().into() };
+        Some(all.slice(start..))
     }
 
     /// Total length in bytes, without the length prefix.
     pub fn length(&self) -> usize {
-        self.length
+        self.length.saturating_sub(if self.has_prefix { PREFIX_BYTES } else { 0 })
+    }
+
+    pub(crate) fn has_prefix(&self) -> bool {
+        self.has_prefix
     }
 
     pub(crate) fn into_parts(self) -> SmallVec<Part, 1> {
@@ -80,5 +98,20 @@ impl From<Bytes> for Frame {
         let mut frame = Self::new();
         frame.push(Part::Bytes(bytes));
         frame
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_length_prefix_is_no_part_of_the_content() {
+        let mut frame = Frame::prefixed();
+        frame.push(Part::Bytes(Bytes::from_static(&[0, 0, 0, 3, 7])));
+        frame.push(Part::Bytes(Bytes::from_static(&[8, 9])));
+
+        assert_eq!(frame.length(), 3);
+        assert_eq!(frame.into_bytes(), Some(Bytes::from_static(&[7, 8, 9])));
     }
 }

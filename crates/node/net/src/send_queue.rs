@@ -81,7 +81,9 @@ impl SendQueue {
                 frame.length()
             ))
         })?;
-        self.parts.push_back(Part::Bytes(Bytes::copy_from_slice(&length.to_be_bytes())));
+        if !frame.has_prefix() {
+            self.parts.push_back(Part::Bytes(Bytes::copy_from_slice(&length.to_be_bytes())));
+        }
         self.bytes += 4 + frame.length();
         self.parts.extend(frame.into_parts());
         Ok(())

@@ -5,7 +5,7 @@ use crate::network::request_metrics::{RequestMetrics, RequestTimer, WaitKind};
 use bytes::Bytes;
 use keld_env::{BoxFuture, Env, File, Monotonic};
 use keld_net::{Frame, HandlerResponse, Outcome, Part};
-use keld_wire::{Encode as _, EncodedPart, Encoder, Response, ResponseHeader};
+use keld_wire::{Encode as _, EncodedPart, Encoder, Response, ResponseHeader, encode_response};
 use std::sync::Arc;
 use tokio::sync::oneshot;
 
@@ -307,15 +307,9 @@ fn try_encode(
     response: &Response,
     ranges: &[FileRange],
 ) -> Result<Frame, String> {
-    let version = context.response_version();
-    let header_version = context.api_key.response_header_version(version);
-    let header =
-        ResponseHeader { correlation_id: context.correlation_id, ..ResponseHeader::default() };
-    let mut out = Encoder::with_capacity(256);
-    header.encode(&mut out, header_version).map_err(|error| error.to_string())?;
-    response.encode(&mut out, version).map_err(|error| error.to_string())?;
-    let mut frame = Frame::new();
-    for part in out.finish().parts {
+    let encoded = encode_response(context.correlation_id, response, context.response_version());
+    let mut frame = Frame::prefixed();
+    for part in encoded.map_err(|error| error.to_string())?.parts {
         frame.push(match part {
             EncodedPart::Bytes(bytes) => Part::Bytes(bytes),
             EncodedPart::External { handle, length } => {
@@ -326,9 +320,6 @@ fn try_encode(
                 Part::File { file: Arc::clone(&range.file), position: range.position, length }
             }
         });
-    }
-    if frame.length() == 0 {
-        frame.push(Part::Bytes(Bytes::new()));
     }
     Ok(frame)
 }
