@@ -107,8 +107,8 @@ struct TransferProgress {
     is_busy: bool,
 }
 
-/// The traffic counters of one poll of a connection, added to the shared [`ServerStats`] once when
-/// the poll ends.
+/// The traffic of one poll of a connection. The bytes are added to the shared [`ServerStats`] once,
+/// when the poll ends.
 #[derive(Default)]
 struct TurnCounters {
     received_bytes: u64,
@@ -282,9 +282,13 @@ impl Connection {
         // A slow client that reads part of a response also counts as active.
         let taken_bytes = self.output.take_sent();
         if counts.received_bytes > 0 || counts.sent_bytes > 0 || taken_bytes > 0 {
-            self.stats.received_bytes.fetch_add(counts.received_bytes, Ordering::Relaxed);
-            self.stats.sent_bytes.fetch_add(counts.sent_bytes, Ordering::Relaxed);
-            self.stats.requests.fetch_add(counts.requests, Ordering::Relaxed);
+            // All workers share the counters, so even adding zero would move their cache line.
+            if counts.received_bytes > 0 {
+                self.stats.received_bytes.fetch_add(counts.received_bytes, Ordering::Relaxed);
+            }
+            if counts.sent_bytes > 0 {
+                self.stats.sent_bytes.fetch_add(counts.sent_bytes, Ordering::Relaxed);
+            }
             self.last_activity = self.clock.monotonic();
             if counts.requests > 0 || counts.sent_bytes > 0 || !self.progress.is_busy {
                 self.progress.since = self.last_activity;

@@ -370,7 +370,8 @@ impl Shared {
         let connection_id = self.next_connection.fetch_add(1, Ordering::Relaxed);
         let session = Session {
             connection_id,
-            listener: Arc::clone(name),
+            // A copy, because each request clones it, and workers must not share its reference count.
+            listener: Arc::from(&**name),
             peer,
             claimed_address: None,
             principal: Principal::anonymous(),

@@ -29,6 +29,4 @@ pub struct ServerStats {
     pub received_bytes: AtomicU64,
     /// Total response bytes, counted when queued.
     pub sent_bytes: AtomicU64,
-    /// Total requests passed to the handler.
-    pub requests: AtomicU64,
 }

@@ -51,7 +51,7 @@ fn a_slow_disk_read_does_not_block_other_connections() {
 fn clients_that_do_not_read_get_backpressure_and_others_are_served() {
     let world = world(Limits { output_bytes_max: 1 << 20, ..Limits::default() });
     let env = world.client.env().clone();
-    let stats = world.server.stats();
+    let count_requests = world.request_counter();
     let talk = async move {
         // Each client requests 100 KB a hundred times and reads nothing.
         let mut deaf = Vec::new();
@@ -69,7 +69,7 @@ fn clients_that_do_not_read_get_backpressure_and_others_are_served() {
             answers.extend(quick.answer().await.unwrap());
         }
         assert_eq!(answers, (0..10).collect::<Vec<u8>>());
-        let requests = stats.requests.load(std::sync::atomic::Ordering::Relaxed);
+        let requests = count_requests();
         // The clients still get every response once they read.
         let mut first = deaf.swap_remove(0);
         for _ in 0..100 {

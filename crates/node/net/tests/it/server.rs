@@ -63,6 +63,14 @@ pub(crate) struct World {
     pub(crate) server: Server,
 }
 
+impl World {
+    /// Returns a function that counts the requests that the handler has received.
+    pub(crate) fn request_counter(&self) -> Box<dyn Fn() -> usize + Send + Sync> {
+        let handler = Arc::clone(&self.handler);
+        Box::new(move || handler.seen.lock().unwrap().len())
+    }
+}
+
 pub(crate) fn world(limits: Limits) -> World {
     world_in(limits, Env::clone)
 }
@@ -211,7 +219,9 @@ fn requests_sent_in_one_write_are_handled_in_order_until_one_closes_the_connecti
     let answers = world.simulation.run(&world.client, talk).unwrap();
     assert_eq!(answers, [1, 2, 4, 5, 6]);
     assert_eq!(*handler.seen.lock().unwrap(), [1, 2, 3, 4, 5, 6, 7], "8 comes after the end");
-    assert_eq!(world.server.stats().requests.load(Ordering::Relaxed), 7);
+    let stats = world.server.stats();
+    assert_eq!(stats.sent_bytes.load(Ordering::Relaxed), 5 * 5);
+    assert!(stats.received_bytes.load(Ordering::Relaxed) >= 7 * 8);
 }
 
 #[test]
@@ -268,7 +278,7 @@ fn an_invalid_frame_closes_only_its_own_connection() {
         assert_eq!(largest.answer().await.unwrap(), body);
     };
     world.simulation.run(&world.client, talk).unwrap();
-    assert_eq!(world.server.stats().requests.load(Ordering::Relaxed), 5 + 1 + 2 + 1 + 1);
+    assert_eq!(world.handler.seen.lock().unwrap().len(), 5 + 2 + 1 + 1);
     drop(world.node);
 }
 

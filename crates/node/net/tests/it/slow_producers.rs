@@ -3,7 +3,6 @@
 use crate::server::{Client, OTHER, PRODUCE, request, world};
 use keld_env::Clock;
 use keld_net::Limits;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 #[test]
@@ -12,7 +11,7 @@ fn producers_sending_one_byte_per_second_are_served_and_do_not_block_others() {
     let (idle, receive) = (Duration::from_secs(10), Duration::from_secs(120));
     let world = world(Limits { idle, receive, ..Limits::default() });
     let (env, clock) = (world.client.env().clone(), world.simulation.clock().clone());
-    let stats = world.server.stats();
+    let count_requests = world.request_counter();
     let talk = async move {
         let mut frame = 60i32.to_be_bytes().to_vec();
         frame.extend_from_slice(&request(PRODUCE, b'e', 1));
@@ -34,9 +33,9 @@ fn producers_sending_one_byte_per_second_are_served_and_do_not_block_others() {
                 assert_eq!(quick.answer().await.unwrap(), [second]);
             }
             longest = longest.max(clock.monotonic() - asked);
-            let served = stats.requests.load(Ordering::Relaxed);
+            let served = count_requests();
             if usize::from(second) < frame.len() {
-                assert_eq!(served, u64::from(second) * 2, "only the whole requests were handled");
+                assert_eq!(served, usize::from(second) * 2, "only the whole requests were handled");
                 clock.sleep_until(start + Duration::from_secs(second.into())).await;
             }
         }
