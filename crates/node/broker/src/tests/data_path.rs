@@ -286,6 +286,38 @@ fn a_batch_behind_a_refused_first_one_is_not_written_before_it() {
 }
 
 #[test]
+fn a_batch_gets_the_same_response_alone_and_beside_another() {
+    let world = World::new(&[]);
+    world.create("alone", 2, &[]);
+    world.create("beside", 2, &[]);
+    world.talk(|env| async move {
+        let mut client = Client::connect(&env).await;
+        // A small batch is validated under the partition's lock, and a large one outside it.
+        for value in ["x".to_owned(), "x".repeat(2000)] {
+            let valid = batch(&[value.as_str()]);
+            let mut corrupt = valid.to_vec();
+            *corrupt.last_mut().unwrap() ^= 1;
+            let cases = [
+                (0, valid.clone(), ErrorCode::NONE),
+                (0, Bytes::from(corrupt), ErrorCode::CORRUPT_MESSAGE),
+                (7, valid.clone(), ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
+            ];
+            for (index, records, code) in cases {
+                let alone = produce("alone", TopicId::ZERO, index, records.clone(), -1);
+                let mut beside = produce("beside", TopicId::ZERO, index, records, -1);
+                let other = produce("beside", TopicId::ZERO, 1, valid.clone(), -1);
+                beside.topic_data.extend(other.topic_data);
+
+                let alone = client.call(alone, 9).await;
+                let beside = client.call(beside, 9).await;
+                assert_eq!(only(&alone).error_code, code);
+                assert_eq!(only(&alone), only(&beside));
+            }
+        }
+    });
+}
+
+#[test]
 fn pipelined_produce_requests_get_individual_responses_in_order() {
     let world = World::new(&[]);
     world.create("t", 2, &[]);

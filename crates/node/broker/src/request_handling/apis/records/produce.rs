@@ -22,6 +22,10 @@ pub(crate) fn handle(
     context: &RequestContext,
     request: ProduceRequest,
 ) -> Reply {
+    if coalesce::is_coalescable(api, &request) {
+        return coalesce::handle_alone(api, context, request);
+    }
+
     let producer = Producer::of(api, context, &request);
     Batches::new(&producer, request).append_in_order(&producer)
 }

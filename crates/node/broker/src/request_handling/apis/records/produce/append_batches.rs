@@ -20,6 +20,7 @@ use keld_wire::messages::produce_response::{
     BatchIndexAndErrorMessage, PartitionProduceResponse, TopicProduceResponse,
 };
 use keld_wire::messages::{ProduceRequest, ProduceResponse};
+use smallvec::SmallVec;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -29,7 +30,7 @@ const ADMIN_CLIENT: &str = "__admin_client";
 /// A produce response under construction.
 pub(super) struct ResponseBuilder {
     pub(super) response: ProduceResponse,
-    waiting: Vec<PendingAppend>,
+    waiting: SmallVec<PendingAppend, 1>,
     has_errors: bool,
     endpoints: LeaderEndpoints,
 }
@@ -51,6 +52,13 @@ pub(super) struct Prepared {
     pub(super) expected_offset: Option<Offset>,
     /// Set for a share group's dead-letter records.
     pub(super) stamp: Option<Box<keld_node_requests::DeadLetterStamp>>,
+}
+
+impl Prepared {
+    /// Whether the batch can be appended without holding up a worker thread.
+    pub(super) fn can_append_now(&self) -> bool {
+        self.held.can_append_now(std::iter::once(*self.batch.header()))
+    }
 }
 
 /// Builds the current-leader information (KIP-951) in a Produce response, for clients that support
@@ -225,11 +233,9 @@ impl<'a> Producer<'a> {
             TopicId::ZERO => self.api.partitions.partition(name, index),
             _ => None,
         };
-        let (held, partition) = match held {
-            Some(held) => {
-                let partition = held.topic_partition().clone();
-                (Some(held), partition)
-            }
+        // The local replica, or else the name of a partition that only other brokers have.
+        let held = match held {
+            Some(held) => Ok(held),
             None => {
                 let unknown = ProduceError::code(ErrorCode::UNKNOWN_TOPIC_ID);
                 let topic = self.topic_name(name, topic_id).ok_or(unknown)?;
@@ -239,14 +245,18 @@ impl<'a> Producer<'a> {
                 {
                     return Err(ProduceError::code(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION));
                 }
-                (held, TopicPartition::new(topic, index))
+                held.ok_or_else(|| TopicPartition::new(topic, index))
             }
+        };
+        let partition: &TopicPartition = match &held {
+            Ok(held) => held.topic_partition(),
+            Err(remote) => remote,
         };
         let expected_offset = data.expected_offset();
         let stamp = crate::common::dead_letter_fences::stamp_of(&data);
         let records = data.records.and_then(|records| records.to_bytes()).unwrap_or_default();
         let batch =
-            check_produce_records(self.context.version, &records, &partition).map_err(|error| {
+            check_produce_records(self.context.version, &records, partition).map_err(|error| {
                 ProduceError {
                     message: corrupt_message(&error),
                     ..ProduceError::code(validate_code(&error))
@@ -268,8 +278,8 @@ impl<'a> Producer<'a> {
         let batch = definition_topics::admit(&self.api.node_context, self.context, place, batch)
             .map_err(|(code, message)| ProduceError { message, ..ProduceError::code(code) })?;
         match held {
-            Some(held) => Ok(Prepared { held, batch, acks, expected_offset, stamp }),
-            None => Err(ProduceError::code(ErrorCode::NOT_LEADER_OR_FOLLOWER)),
+            Ok(held) => Ok(Prepared { held, batch, acks, expected_offset, stamp }),
+            Err(_) => Err(ProduceError::code(ErrorCode::NOT_LEADER_OR_FOLLOWER)),
         }
     }
 
@@ -449,7 +459,7 @@ impl ResponseBuilder {
         let responses = Vec::with_capacity(topics);
         Self {
             response: ProduceResponse { responses, ..ProduceResponse::default() },
-            waiting: Vec::new(),
+            waiting: SmallVec::new(),
             has_errors: false,
             endpoints: LeaderEndpoints::default(),
         }

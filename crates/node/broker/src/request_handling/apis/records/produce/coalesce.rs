@@ -1,8 +1,9 @@
 //! Coalesces single-batch produce requests that arrived together into one append per partition.
 
 use super::append_batches::{Prepared, ProduceError, Producer, ResponseBuilder, outcome};
-use super::request_batches::{Batches, Topic};
+use super::request_batches::{Batches, Topic, append_one};
 use super::schema_validation;
+use crate::coordinators::transactions::Verification;
 use crate::network::reply::Reply;
 use crate::network::request_context::RequestContext;
 use crate::request_handling::apis::records::RecordsApi;
@@ -65,6 +66,22 @@ pub(crate) fn handle_coalescable(
     }
     let replies: Vec<Reply> = singles.into_iter().map(CoalescedRequest::reply).collect();
     contexts.into_iter().zip(replies).for_each(|(context, answer)| reply(context, answer));
+}
+
+/// Handles one request that satisfies [`is_coalescable`], without the lists that [`Batches`] builds.
+pub(super) fn handle_alone(
+    api: &Arc<RecordsApi>,
+    context: &RequestContext,
+    request: ProduceRequest,
+) -> Reply {
+    let Some(mut single) = CoalescedRequest::of(api, context, request) else { return Reply::Close };
+    single.state = match single.state {
+        State::Prepared(ready) if !single.is_deferred && ready.can_append_now() => {
+            State::Done(append_one(&single.producer, ready, Some(Ok(Verification::Unchecked))))
+        }
+        other => other,
+    };
+    single.reply()
 }
 
 /// Appends the batch of the request at index `first`, together with the batches of all later

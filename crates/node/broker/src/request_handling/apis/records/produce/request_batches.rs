@@ -93,9 +93,7 @@ impl Batches {
         let Producer { api, context, acks, .. } = *producer;
         if !api.ordering_queues.has_waiting(context.connection_id)
             && self.check_schemas_now(producer)
-            && self
-                .valid()
-                .all(|ready| ready.held.can_append_now(std::iter::once(*ready.batch.header())))
+            && self.valid().all(Prepared::can_append_now)
             && let Some(verified) = self.verify_now(api)
         {
             return self.append(producer, verified);
@@ -293,7 +291,7 @@ fn prepare(producer: &Producer<'_>, request: ProduceRequest, is_plain: bool) -> 
     topics.collect()
 }
 
-fn append_one(
+pub(super) fn append_one(
     producer: &Producer<'_>,
     mut ready: Prepared,
     verified: Option<VerificationResult>,
