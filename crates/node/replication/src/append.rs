@@ -1,8 +1,9 @@
 //! The leader's append path, and waiting for an append to be committed.
 //!
-//! The batch is validated outside the partition lock. The sequence check, offset assignment and
-//! write happen under it. If only durable records count as committed, or `flush.messages` requires
-//! it, the high watermark stays below the append until a group commit round has synced it.
+//! The batch is validated outside the partition lock, unless it is small. The sequence check, offset
+//! assignment and write happen under it. If only durable records count as committed, or
+//! `flush.messages` requires it, the high watermark stays below the append until a group commit
+//! round has synced it.
 
 use crate::error::PartitionError;
 use crate::fsync_batching::{CommitDemand, Committer, Participant, PreparedFlush, RoundPlan};
@@ -10,12 +11,15 @@ use crate::partition::{AckPolicy, Partition, Settings};
 use crate::partition_state::{CommitSlot, Role, State};
 use keld_env::Monotonic;
 use keld_log::{AppendInfo, AppendOrigin, FlushOutcome, LeaderAppend, PartitionLog};
-use keld_record::{BatchHeader, RecordBatch, Validated, validate};
+use keld_record::{BatchHeader, Compression, CompressionTarget, RecordBatch, Validated, validate};
 use keld_types::{InjectedBug, LeaderEpoch, Offset, RequiredAcks};
 use parking_lot::MutexGuard;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
+
+/// The largest batch that is validated under the partition lock, which is then taken only once.
+const LOCKED_VALIDATION_BYTES_MAX: usize = 1024;
 
 /// A request to append one batch as the leader.
 #[derive(Debug)]
@@ -108,18 +112,25 @@ impl Partition {
         check: impl FnOnce(&mut State, &BatchHeader, LeaderEpoch) -> Result<(), PartitionError>,
     ) -> Result<Appended, PartitionError> {
         let now_ms = self.env.clock.wall_ms();
-        let (settings, epoch, time_ms) = {
-            let mut state = self.state_now();
-            let settings = Arc::clone(&state.settings);
-            let epoch = state.leader(append.leader_epoch)?.1.epoch;
-            (settings, epoch, state.append_time_ms(now_ms))
-        };
+        let mut state = self.state_now();
+        let settings = Arc::clone(&state.settings);
+        let epoch = state.leader(append.leader_epoch)?.1.epoch;
+        let time_ms = state.append_time_ms(now_ms);
         let partition = self.topic_partition();
         let options = settings.log.validate_options(partition, append.origin, epoch, time_ms);
-        let mut batch = [validate(append.batch, &options)?];
+
+        let validated = if is_quick_to_validate(append.batch.header(), options.compression) {
+            validate(append.batch, &options)?
+        } else {
+            drop(state);
+            let validated = validate(append.batch, &options)?;
+            state = self.state();
+            validated
+        };
+
+        let mut batch = [validated];
         let Append { origin, must_begin_at_zero, .. } = *append;
         let by = AppendContext { settings: &settings, origin, must_begin_at_zero, epoch, now_ms };
-        let mut state = self.state();
         let [Validated { header, .. }] = &batch;
         check(&mut state, header, epoch)?;
         let mut appended = [state.append(&mut batch, append.acks, by)];
@@ -212,7 +223,7 @@ impl Partition {
                 demand.is_awaited |= appended.must_be_durable;
             }
         }
-        let submission = state.committer.clone().filter(|_| must_commit);
+        let submission = state.committer.as_ref().filter(|_| must_commit).cloned();
         let submission =
             submission.map(|to| (to, !std::mem::replace(&mut state.is_submitted, true)));
         drop(state);
@@ -244,6 +255,13 @@ impl Partition {
             committer.submit(Some(this), CommitDemand { appends: 1, bytes: 0, is_awaited: true });
         }
     }
+}
+
+/// Whether the batch is small, and its validation runs no codec.
+fn is_quick_to_validate(header: &BatchHeader, target: CompressionTarget) -> bool {
+    header.size() <= LOCKED_VALIDATION_BYTES_MAX
+        && header.compression() == Some(Compression::None)
+        && target == CompressionTarget::Producer
 }
 
 impl Participant for Partition {
