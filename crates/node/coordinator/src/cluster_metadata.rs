@@ -120,7 +120,7 @@ pub trait Cluster: Debug + Send + Sync {
 
     /// The minimum leader epoch (`keld.mirror.epoch`) of a topic that a cluster link is mirroring
     /// from another cluster. `None` for any other topic.
-    fn mirror_epoch(&self, _topic: &TopicName) -> Option<LeaderEpoch> {
+    fn mirror_epoch(&self, _topic: &str) -> Option<LeaderEpoch> {
         None
     }
 }

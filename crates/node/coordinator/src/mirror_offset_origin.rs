@@ -77,7 +77,7 @@ fn array<const N: usize>(fields: &TaggedFields, tag: u32) -> Option<[u8; N]> {
 mod tests {
     use super::*;
     use crate::offsets::CommittedOffset;
-    use crate::record::{Parsed, offset_commit, parse};
+    use crate::record::{Parsed, offset_commit, offset_tombstone, parse};
     use keld_types::{GroupId, PartitionIndex, TopicId, TopicName};
 
     #[test]
@@ -97,6 +97,8 @@ mod tests {
                 };
                 let (group, topic) = (GroupId::new("billing"), TopicName::new("orders"));
                 let record = offset_commit(&group, &topic, PartitionIndex::new(0), &written);
+                let tombstone = offset_tombstone(&group, &topic, PartitionIndex::new(0));
+                assert_eq!(record.key, tombstone.key, "compaction needs equal keys");
                 let Parsed::Offset { value, .. } = parse(&record, Offset::new(3)) else {
                     panic!("not an offset: {record:?}");
                 };

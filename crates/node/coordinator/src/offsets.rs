@@ -44,12 +44,18 @@ impl OffsetMap {
 
     fn put(
         &mut self,
-        group: GroupId,
-        topic: TopicName,
+        group: &str,
+        topic: &str,
         partition: PartitionIndex,
         offset: CommittedOffset,
     ) {
-        self.0.entry(group).or_default().entry(topic).or_default().insert(partition, offset);
+        // `entry` needs owned names, which only a topic's first commit has to allocate.
+        if let Some(partitions) = self.0.get_mut(group).and_then(|topics| topics.get_mut(topic)) {
+            partitions.insert(partition, offset);
+            return;
+        }
+        let topics = self.0.entry(GroupId::new(group)).or_default();
+        topics.entry(TopicName::new(topic)).or_default().insert(partition, offset);
     }
 
     fn remove(&mut self, group: &str, topic: &str, partition: PartitionIndex) {
@@ -145,8 +151,8 @@ impl Offsets {
     /// Applies an offset commit record from `__consumer_offsets`.
     pub(crate) fn commit(
         &mut self,
-        group: GroupId,
-        topic: TopicName,
+        group: &str,
+        topic: &str,
         partition: PartitionIndex,
         offset: CommittedOffset,
         producer: Option<ProducerId>,
@@ -156,9 +162,9 @@ impl Offsets {
             return;
         };
         self.open
-            .entry(group.clone())
+            .entry(GroupId::new(group))
             .or_default()
-            .entry((topic.clone(), partition))
+            .entry((TopicName::new(topic), partition))
             .or_default()
             .insert(producer);
         self.pending.entry(producer).or_default().put(group, topic, partition, offset);
@@ -196,7 +202,7 @@ impl Offsets {
                         .get(group.as_str(), topic.as_str(), partition)
                         .is_none_or(|current| current.record_offset < offset.record_offset);
                     if committed && later {
-                        self.committed.put(group.clone(), topic.clone(), partition, offset);
+                        self.committed.put(group.as_str(), topic.as_str(), partition, offset);
                     }
                 }
             }

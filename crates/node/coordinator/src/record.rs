@@ -69,18 +69,15 @@ const OFFSET_COMMIT_VALUE_VERSION_EXPIRING: i16 = 1;
 /// The schema version of an OffsetCommit record's value, unless the commit needs the older version
 /// with an explicit expiry time.
 const OFFSET_COMMIT_VALUE_VERSION: i16 = 4;
+/// Enough bytes for the key and value of an ordinary OffsetCommit record, apart from their strings.
+const OFFSET_COMMIT_FIXED_BYTES: usize = 64;
 
 /// A parsed `__consumer_offsets` record.
 #[derive(Debug)]
 pub(crate) enum Parsed {
     /// A record that stores a group's committed offset for one partition, or the tombstone that
     /// deletes it.
-    Offset {
-        group: GroupId,
-        topic: TopicName,
-        partition: PartitionIndex,
-        value: Option<CommittedOffset>,
-    },
+    Offset { group: Str, topic: Str, partition: PartitionIndex, value: Option<CommittedOffset> },
     /// A record that stores a classic group's metadata, or the tombstone that deletes the group if
     /// `value` is `None`.
     Group { group: GroupId, value: Option<GroupMetadataValue> },
@@ -111,8 +108,8 @@ fn try_parse(record: &CoordinatorRecord, offset: Offset) -> Result<Parsed, Strin
             let value =
                 record.value.as_ref().map(|value| parse_offset(value, offset)).transpose()?;
             Ok(Parsed::Offset {
-                group: GroupId::new(&*key.group),
-                topic: TopicName::new(&*key.topic),
+                group: key.group,
+                topic: key.topic,
                 partition: PartitionIndex::new(key.partition),
                 value,
             })
@@ -195,21 +192,28 @@ pub(crate) fn decode<T: Decode>(body: Bytes, version: i16, what: &str) -> Result
 /// key, `number` is the record type. In a value, it is the schema version.
 pub(crate) fn encode<T: Encode>(number: i16, message: &T, version: i16) -> Bytes {
     let mut out = Encoder::new();
-    out.i16(number);
-    message
-        .encode(&mut out, version)
-        .and_then(|()| out.finish_bytes())
-        .expect("every field is one of this version, and requests with longer strings are refused")
+    put(&mut out, number, message, version);
+    finish(out)
 }
 
-fn offset_key(group: &GroupId, topic: &TopicName, partition: PartitionIndex) -> Bytes {
-    let key = OffsetCommitKey {
+fn put<T: Encode>(out: &mut Encoder, number: i16, message: &T, version: i16) {
+    out.i16(number);
+    message
+        .encode(out, version)
+        .expect("every field is one of this version, and requests with longer strings are refused");
+}
+
+fn finish(out: Encoder) -> Bytes {
+    out.finish_bytes().expect("a coordinator record has no file ranges")
+}
+
+fn offset_key(group: &GroupId, topic: &TopicName, partition: PartitionIndex) -> OffsetCommitKey {
+    OffsetCommitKey {
         group: Str::from(group.as_str()),
         topic: Str::from(topic.as_str()),
         partition: partition.get(),
         ..OffsetCommitKey::default()
-    };
-    encode(kind::OFFSET_COMMIT, &key, 0)
+    }
 }
 
 /// Builds an offset commit record for `__consumer_offsets`. The `record_offset` field of the
@@ -218,6 +222,14 @@ pub(crate) fn offset_commit(
     group: &GroupId,
     topic: &TopicName,
     partition: PartitionIndex,
+    offset: &CommittedOffset,
+) -> CoordinatorRecord {
+    keyed_offset_commit(&offset_key(group, topic, partition), offset)
+}
+
+/// Like [`offset_commit`], for a caller that has the key. The key and the value share one buffer.
+pub(crate) fn keyed_offset_commit(
+    key: &OffsetCommitKey,
     offset: &CommittedOffset,
 ) -> CoordinatorRecord {
     let mut value = OffsetCommitValue {
@@ -238,10 +250,15 @@ pub(crate) fn offset_commit(
             OFFSET_COMMIT_VALUE_VERSION
         }
     };
-    CoordinatorRecord {
-        key: offset_key(group, topic, partition),
-        value: Some(encode(version, &value, version)),
-    }
+
+    let string_bytes = key.group.len() + key.topic.len() + offset.metadata.len();
+    let mut out = Encoder::with_capacity(OFFSET_COMMIT_FIXED_BYTES + string_bytes);
+    put(&mut out, kind::OFFSET_COMMIT, key, 0);
+    let key_bytes = out.length();
+    put(&mut out, version, &value, version);
+    let mut bytes = finish(out);
+    let key = bytes.split_to(key_bytes);
+    CoordinatorRecord { key, value: Some(bytes) }
 }
 
 /// Builds the tombstone of a committed offset.
@@ -250,7 +267,8 @@ pub(crate) fn offset_tombstone(
     topic: &TopicName,
     partition: PartitionIndex,
 ) -> CoordinatorRecord {
-    CoordinatorRecord { key: offset_key(group, topic, partition), value: None }
+    let key = encode(kind::OFFSET_COMMIT, &offset_key(group, topic, partition), 0);
+    CoordinatorRecord { key, value: None }
 }
 
 fn group_key(group: &GroupId) -> Bytes {

@@ -136,7 +136,7 @@ impl CoordinatorMachine for GroupShard {
             .map(|(group, _)| group.clone())
             .collect();
         for id in with_offsets {
-            self.ensure_known(id);
+            self.ensure_known(id.as_str());
         }
         let classic: Vec<GroupId> = self.classic.keys().cloned().collect();
         for id in classic {

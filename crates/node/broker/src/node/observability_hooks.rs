@@ -357,7 +357,7 @@ impl Node {
     /// shows whether it reached the code that it configures.
     pub(crate) fn applied_settings(&self, topic: &str, group: &str) -> String {
         use crate::coordinators::shares::ShareSettings;
-        use keld_types::{GroupId, PartitionIndex, TopicName};
+        use keld_types::{GroupId, PartitionIndex};
 
         let parts = self.publisher.parts();
         let partition = self.partitions.partition(topic, PartitionIndex::new(0));
@@ -370,7 +370,7 @@ impl Node {
         let to_controllers = self.node_context.peers.to_controllers.options();
         let components: [(&str, &dyn std::fmt::Debug); 18] = [
             ("partition", &partition.map(|partition| partition.settings())),
-            ("mirror epoch", &cluster.mirror_epoch(&TopicName::new(topic)).map(|it| it.get())),
+            ("mirror epoch", &cluster.mirror_epoch(topic).map(|it| it.get())),
             ("schemas", &self.schemas.of(topic)),
             ("topic quotas", &parts.quotas.of_topic(topic)),
             ("consumer group", &cluster.settings(group)),

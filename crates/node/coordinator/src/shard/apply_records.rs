@@ -8,7 +8,7 @@ use crate::record::{CoordinatorRecord, Parsed, parse};
 use crate::share::ShareRecord;
 use crate::streams::StreamsRecord;
 use crate::timers::TimerKey;
-use keld_types::{GroupId, Offset, ProducerId};
+use keld_types::{GroupId, Offset, ProducerId, TopicName};
 use keld_wire::coordinator_records::GroupMetadataValue;
 use tracing::warn;
 
@@ -21,13 +21,13 @@ impl GroupShard {
     ) {
         match parse(record, offset) {
             Parsed::Offset { group, topic, partition, value: Some(value) } => {
-                self.offsets.commit(group.clone(), topic, partition, value, producer);
+                self.offsets.commit(&group, &topic, partition, value, producer);
                 if self.loading.is_none() {
-                    self.ensure_known(group);
+                    self.ensure_known(&group);
                 }
             }
             Parsed::Offset { group, topic, partition, value: None } => {
-                self.offsets.remove(&group, &topic, partition);
+                self.offsets.remove(&GroupId::new(&*group), &TopicName::new(&*topic), partition);
             }
             Parsed::Group { group, value } => match (&mut self.loading, value) {
                 (Some(loading), Some(value)) => {
@@ -101,7 +101,7 @@ impl GroupShard {
         if is_gone {
             self.consumer.remove(&id);
             if self.loading.is_none() && self.offsets.knows(id.as_str()) {
-                self.ensure_known(id);
+                self.ensure_known(id.as_str());
             }
         }
     }
@@ -121,17 +121,21 @@ impl GroupShard {
             self.share.remove(&id);
             self.share_init_requested.remove(&id);
             if self.loading.is_none() && self.offsets.knows(id.as_str()) {
-                self.ensure_known(id);
+                self.ensure_known(id.as_str());
             }
         }
     }
 
     /// Creates an empty classic group named `id` if no group of any type has that name, so that
     /// committed offsets always belong to a group.
-    pub(super) fn ensure_known(&mut self, id: GroupId) {
-        let is_newer = self.streams.contains_key(&id) || self.consumer.contains_key(&id);
-        if !is_newer && !self.share.contains_key(&id) {
-            self.classic.entry(id.clone()).or_insert_with(|| ClassicGroup::new(id, None));
+    pub(super) fn ensure_known(&mut self, id: &str) {
+        let is_known = self.classic.contains_key(id)
+            || self.consumer.contains_key(id)
+            || self.streams.contains_key(id)
+            || self.share.contains_key(id);
+        if !is_known {
+            let id = GroupId::new(id);
+            self.classic.insert(id.clone(), ClassicGroup::new(id, None));
         }
     }
 
@@ -146,7 +150,7 @@ impl GroupShard {
             }
         }
         if self.offsets.knows(id.as_str()) {
-            self.ensure_known(id.clone());
+            self.ensure_known(id.as_str());
         }
     }
 }

@@ -127,7 +127,7 @@ impl GroupShard {
         });
         self.classic.remove(id);
         if self.offsets.knows(id.as_str()) {
-            self.ensure_known(id.clone());
+            self.ensure_known(id.as_str());
         }
     }
 

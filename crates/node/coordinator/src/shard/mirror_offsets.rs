@@ -38,7 +38,7 @@ pub struct StoredOffset {
 
 impl GroupShard {
     /// The `keld.mirror.epoch` with which commits on `topic` are marked, if it is a mirror.
-    pub(super) fn mirror_epoch_of_commit(&self, topic: &TopicName) -> Option<LeaderEpoch> {
+    pub(super) fn mirror_epoch_of_commit(&self, topic: &str) -> Option<LeaderEpoch> {
         // After `failback` the epoch is 0 until the link has reached the source. Until then the log
         // is not truncated, so the commit still refers to the topic's former history.
         self.cluster.mirror_epoch(topic).filter(|epoch| epoch.get() > 0)
@@ -47,11 +47,11 @@ impl GroupShard {
     pub(super) fn origin_of_commit(
         &self,
         mirror_epoch: Option<LeaderEpoch>,
-        group: &GroupId,
-        (topic, partition): (&TopicName, i32),
+        group: &str,
+        (topic, partition): (&str, i32),
     ) -> OffsetOrigin {
         let Some(epoch) = mirror_epoch else { return OffsetOrigin::Unmarked };
-        let partitions = self.offsets.of_group(group.as_str()).and_then(|it| it.get(topic));
+        let partitions = self.offsets.of_group(group).and_then(|it| it.get(topic));
         let before = partitions.and_then(|it| it.get(&PartitionIndex::new(partition)));
         let copied = match before.map(|it| (it.origin, it.offset)) {
             Some((OffsetOrigin::Copied, offset)) => offset,

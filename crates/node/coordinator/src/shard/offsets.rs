@@ -6,13 +6,14 @@ use crate::consumer::CommitIdentity;
 use crate::current_time::Now;
 use crate::offsets::CommittedOffset;
 use crate::record;
-use crate::request::{RequestContext, STRING_LENGTH_MAX};
-use crate::shard_output::{Reply, ReplyToken, Step};
+use crate::request::STRING_LENGTH_MAX;
+use crate::shard_output::{Reply, ReplyToken, ShardContext, Step};
 use keld_types::{
     ErrorCode, Generation, GroupId, LeaderEpoch, MemberId, Offset, PartitionIndex, TopicId,
     TopicName,
 };
 use keld_wire::Str;
+use keld_wire::coordinator_records::OffsetCommitKey;
 use keld_wire::messages::offset_commit_response::{
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
@@ -37,13 +38,12 @@ impl GroupShard {
     pub fn commit_offsets(
         &mut self,
         request: &OffsetCommitRequest,
-        context: &RequestContext,
+        api_version: i16,
         token: ReplyToken,
         now: Now,
     ) -> Step {
         self.assert_may_act();
-        let id = GroupId::new(&*request.group_id);
-        if let Err(error) = self.validate_commit(&id, request, context, now) {
+        if let Err(error) = self.validate_commit(request, api_version, now) {
             self.ctx(now).reply(token, Reply::Error(error));
             return self.step(now);
         }
@@ -53,8 +53,12 @@ impl GroupShard {
         };
         let mut topics = Vec::with_capacity(request.topics.len());
         for topic in &request.topics {
-            let name = TopicName::new(&*topic.name);
-            let mirror_epoch = self.mirror_epoch_of_commit(&name);
+            let mut key = OffsetCommitKey {
+                group: request.group_id.clone(),
+                topic: topic.name.clone(),
+                ..OffsetCommitKey::default()
+            };
+            let mirror_epoch = self.mirror_epoch_of_commit(&topic.name);
             let mut partitions = Vec::with_capacity(topic.partitions.len());
             for partition in &topic.partitions {
                 let metadata = partition.committed_metadata.as_deref().unwrap_or_default();
@@ -71,12 +75,12 @@ impl GroupShard {
                         topic_id: TopicId::new(topic.topic_id),
                         origin: self.origin_of_commit(
                             mirror_epoch,
-                            &id,
-                            (&name, partition.partition_index),
+                            &request.group_id,
+                            (topic.name.as_str(), partition.partition_index),
                         ),
                     };
-                    let index = PartitionIndex::new(partition.partition_index);
-                    self.out.records.push(record::offset_commit(&id, &name, index, &committed));
+                    key.partition = partition.partition_index;
+                    self.out.records.push(record::keyed_offset_commit(&key, &committed));
                     ErrorCode::NONE
                 };
                 partitions.push(OffsetCommitResponsePartition {
@@ -86,7 +90,7 @@ impl GroupShard {
                 });
             }
             topics.push(OffsetCommitResponseTopic {
-                name: topic.name.clone(),
+                name: key.topic,
                 topic_id: topic.topic_id,
                 partitions,
                 ..OffsetCommitResponseTopic::default()
@@ -106,19 +110,19 @@ impl GroupShard {
 
     fn validate_commit(
         &mut self,
-        id: &GroupId,
         request: &OffsetCommitRequest,
-        context: &RequestContext,
+        api_version: i16,
         now: Now,
     ) -> Result<(), ErrorCode> {
-        if id.as_str().len() > STRING_LENGTH_MAX {
+        let id = request.group_id.as_str();
+        if id.len() > STRING_LENGTH_MAX {
             return Err(ErrorCode::INVALID_GROUP_ID);
         }
         if let Some(group) = self.consumer.get(id) {
             let by = CommitIdentity {
                 member: &request.member_id,
                 epoch: request.generation_id_or_member_epoch,
-                api_version: Some(context.api_version),
+                api_version: Some(api_version),
             };
             let partitions = request.topics.iter().flat_map(|topic| {
                 let id = TopicId::new(topic.topic_id);
@@ -131,7 +135,7 @@ impl GroupShard {
             let by = CommitIdentity {
                 member: &request.member_id,
                 epoch: request.generation_id_or_member_epoch,
-                api_version: Some(context.api_version),
+                api_version: Some(api_version),
             };
             let partitions = request.topics.iter().flat_map(|topic| {
                 topic.partitions.iter().map(|it| (&*topic.name, it.partition_index))
@@ -147,13 +151,14 @@ impl GroupShard {
             instance_id: request.group_instance_id.as_deref(),
             generation,
         };
-        match self.with_group(id, now, |group, ctx| group.validate_commit(ctx, by)) {
-            Some(result) => result,
+        let Self { classic, config, timers, out, .. } = self;
+        match classic.get(id) {
+            Some(group) => {
+                group.validate_commit(&mut ShardContext { config, timers, out, now }, by)
+            }
             // An admin client or a manually assigned consumer. Its offsets create a simple group.
             None if generation.get() < 0 => Ok(()),
-            None if context.api_version >= COMMIT_NOT_FOUND_VERSION => {
-                Err(ErrorCode::GROUP_ID_NOT_FOUND)
-            }
+            None if api_version >= COMMIT_NOT_FOUND_VERSION => Err(ErrorCode::GROUP_ID_NOT_FOUND),
             None => Err(ErrorCode::ILLEGAL_GENERATION),
         }
     }

@@ -234,7 +234,7 @@ impl GroupShard {
             self.streams.remove(&id);
             self.timers.cancel(&TimerKey::StreamsDelay(id.clone()));
             if self.loading.is_none() && self.offsets.knows(id.as_str()) {
-                self.ensure_known(id);
+                self.ensure_known(id.as_str());
             }
         }
     }

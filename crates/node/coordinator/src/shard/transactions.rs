@@ -52,7 +52,7 @@ impl GroupShard {
         let mut topics = Vec::with_capacity(request.topics.len());
         for topic in &request.topics {
             let name = TopicName::new(&*topic.name);
-            let mirror_epoch = self.mirror_epoch_of_commit(&name);
+            let mirror_epoch = self.mirror_epoch_of_commit(name.as_str());
             let topic_id = topic_id(&topic.name);
             let mut partitions = Vec::with_capacity(topic.partitions.len());
             for partition in &topic.partitions {
@@ -70,8 +70,8 @@ impl GroupShard {
                         topic_id,
                         origin: self.origin_of_commit(
                             mirror_epoch,
-                            &id,
-                            (&name, partition.partition_index),
+                            id.as_str(),
+                            (name.as_str(), partition.partition_index),
                         ),
                     };
                     let index = PartitionIndex::new(partition.partition_index);

@@ -302,9 +302,8 @@ impl History {
                     retention_time_ms: retention_ms,
                     ..OffsetCommitRequest::default()
                 };
-                let context = self.world.context(9, "client");
                 let token = self.world.token();
-                let step = self.world.shard.commit_offsets(&request, &context, token, now);
+                let step = self.world.shard.commit_offsets(&request, 9, token, now);
                 self.world.drive(step);
             }
             Event::DeleteOffset { group, place } => {

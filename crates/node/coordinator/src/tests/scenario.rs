@@ -321,9 +321,9 @@ impl Runner {
             retention_time_ms: command.number("retention").unwrap_or(-1),
             ..OffsetCommitRequest::default()
         };
-        let context = self.world.context(command.number("v").unwrap_or(9), "c");
+        let version = command.number("v").unwrap_or(9);
         let token = self.world.token();
-        let step = self.world.shard.commit_offsets(&request, &context, token, self.world.now);
+        let step = self.world.shard.commit_offsets(&request, version, token, self.world.now);
         self.world.drive(step);
     }
 

@@ -2,10 +2,13 @@
 
 use crate::common::error_codes::error_code;
 use keld_coordinator::CoordinatorRecord;
-use keld_record::{BatchBuilder, BuildError, Compression, RecordBatch};
+use keld_record::{BatchBuilder, BuildError, Compression, HEADER_LENGTH, RecordBatch};
 use keld_replication::{Append, Appended, Partition, PartitionError};
 use keld_types::{ErrorCode, LeaderEpoch, RequiredAcks};
 use std::sync::Arc;
+
+/// The most bytes that a batch needs for a coordinator record besides its key and value.
+const RECORD_OVERHEAD_BYTES: usize = 23;
 
 /// The error code and reason for a failed append to a coordinator's internal topic.
 #[derive(Debug)]
@@ -49,7 +52,7 @@ impl From<PartitionError> for AppendFailure {
 
 /// Adds the records to `builder` and finishes the batch.
 pub(super) fn batch(
-    mut builder: BatchBuilder,
+    builder: BatchBuilder,
     records: &[CoordinatorRecord],
     wall_ms: i64,
 ) -> Result<RecordBatch, AppendFailure> {
@@ -57,6 +60,8 @@ pub(super) fn batch(
         code: ErrorCode::RECORD_LIST_TOO_LARGE,
         reason: format!("cannot encode the records as a batch: {error}"),
     };
+    let bytes: usize = records.iter().map(|record| RECORD_OVERHEAD_BYTES + record.length()).sum();
+    let mut builder = builder.capacity(HEADER_LENGTH + bytes);
     for record in records {
         let value = record.value.as_deref();
         builder.append(wall_ms, Some(&record.key), value, &[]).map_err(refused)?;

@@ -111,9 +111,8 @@ impl Cluster for Metadata {
         image.renamed_topic(id).map(|topic| (topic.name.clone(), topic.id))
     }
 
-    fn mirror_epoch(&self, topic: &TopicName) -> Option<LeaderEpoch> {
-        let marks =
-            MirrorOptions::of(Some(self.image.config(&ConfigResource::topic(topic.as_str()))?));
+    fn mirror_epoch(&self, topic: &str) -> Option<LeaderEpoch> {
+        let marks = MirrorOptions::of(Some(self.image.config(&ConfigResource::topic(topic))?));
         marks.link.map(|_| marks.epoch_min)
     }
 

@@ -1,16 +1,18 @@
 //! OffsetCommit: resolves topics by name (up to version 9) or id, then calls the coordinator.
 
 use super::GroupsApi;
-use crate::coordinators::coordinator_runtime::{ShardReply, context_of};
+use crate::coordinators::coordinator_runtime::ShardReply;
 use crate::network::reply::Reply;
 use crate::network::request_context::RequestContext;
 use crate::request_handling::expansion::merge_entries;
 use crate::security::audit::{AuditedClient, is_unconfirmed};
 use keld_coordinator::Reply as GroupReply;
 use keld_metadata::ClusterImage;
-use keld_types::{ErrorCode, PartitionIndex, TopicId, TopicName, Uuid};
+use keld_types::{ErrorCode, PartitionIndex, TopicId, Uuid};
 use keld_wire::Str;
-use keld_wire::messages::offset_commit_request::OffsetCommitRequestTopic;
+use keld_wire::messages::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
 use keld_wire::messages::offset_commit_response::{
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
@@ -28,20 +30,14 @@ pub(crate) fn handle(
 ) -> Reply {
     let by_id = context.version >= TOPIC_ID_VERSION;
     let mut refused = ResponseBuilder { by_id, topics: Vec::new() };
-    let image = api.node_context.image();
-    let mut topics = Vec::with_capacity(request.topics.len());
-    for topic in std::mem::take(&mut request.topics) {
-        if let Some(known) = resolve(&image, topic, &mut refused) {
-            topics.push(known);
-        }
-    }
-    if topics.is_empty() {
+    let image = api.node_context.image_now();
+    request.topics.retain_mut(|topic| resolve(&image, topic, &mut refused));
+    drop(image);
+    if request.topics.is_empty() {
         return refused.into_response().into();
     }
-    request.topics = topics;
-    let group_context = context_of(&api.node_context, context);
     let asked = api.groups.ask(&request.group_id, |shard, token, now| {
-        shard.commit_offsets(&request, &group_context, token, now)
+        shard.commit_offsets(&request, context.version, token, now)
     });
 
     // An offset reset is a commit by a client that is not a member of the group.
@@ -101,16 +97,16 @@ fn audit_reset(
 }
 
 /// Resolves the name and id of a topic in an OffsetCommit request, and keeps only its partitions
-/// that exist. The other partitions get an error in `refused`.
+/// that exist. The other partitions get an error in `refused`. Returns whether any is left.
 fn resolve(
     image: &ClusterImage,
-    mut topic: OffsetCommitRequestTopic,
+    topic: &mut OffsetCommitRequestTopic,
     refused: &mut ResponseBuilder,
-) -> Option<OffsetCommitRequestTopic> {
+) -> bool {
     let known = if refused.by_id {
         image.topic_by_id(TopicId::new(topic.topic_id))
     } else {
-        image.topic(&TopicName::new(&*topic.name))
+        image.topic_ids.get(topic.name.as_str()).and_then(|id| image.topic_by_id(*id))
     };
     let Some(known) = known else {
         let error_code = if refused.by_id {
@@ -118,20 +114,25 @@ fn resolve(
         } else {
             ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
         };
-        refused.put_all(&topic, error_code);
-        return None;
+        refused.put_all(topic, error_code);
+        return false;
     };
-    topic.name = known.name.as_str().into();
-    topic.topic_id = known.id.uuid();
-    let (existing, missing) = std::mem::take(&mut topic.partitions)
-        .into_iter()
-        .partition(|it| known.partition(PartitionIndex::new(it.partition_index)).is_some());
-    topic.partitions = missing;
-    if !topic.partitions.is_empty() {
-        refused.put_all(&topic, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+    if refused.by_id {
+        topic.name = known.name.as_str().into();
     }
-    topic.partitions = existing;
-    Some(topic).filter(|topic| !topic.partitions.is_empty())
+    topic.topic_id = known.id.uuid();
+
+    let exists = |it: &OffsetCommitRequestPartition| {
+        known.partition(PartitionIndex::new(it.partition_index)).is_some()
+    };
+    if !topic.partitions.iter().all(exists) {
+        let (existing, missing) =
+            std::mem::take(&mut topic.partitions).into_iter().partition(exists);
+        topic.partitions = missing;
+        refused.put_all(topic, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+        topic.partitions = existing;
+    }
+    !topic.partitions.is_empty()
 }
 
 /// Builds an OffsetCommit response with one entry per topic, in order of first occurrence.
