@@ -35,7 +35,9 @@ use keld_coordinator::{
 use keld_metadata::{Feature, LoadedDelta};
 use keld_security::acl::{AclOperation, Action, ResourceType};
 use keld_types::{ErrorCode, PartitionIndex, TopicName};
+use keld_wire::messages::OffsetCommitRequest;
 use metadata_view::{Metadata, TopicsVersion};
+use shard::CommitWatch;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -115,6 +117,26 @@ impl Groups {
         self.shards.ask(index, |shard, token, now| {
             shard.know(metadata);
             request(shard, token, now)
+        })
+    }
+
+    /// Handles an OffsetCommit request whose partitions are known to exist. Await the reply with
+    /// [`ShardReply::reply_watching`].
+    pub(crate) fn commit_offsets(
+        &self,
+        request: &OffsetCommitRequest,
+        api_version: i16,
+    ) -> (ShardReply, Option<CommitWatch<GroupShard>>) {
+        let metadata = Metadata::new(&self.node_context, &self.topics_version);
+        let partitions = metadata.config.offsets.topic.num_partitions;
+        let index = self.shards.partition_of(&request.group_id, &metadata.image, partitions);
+        let Some(shard) = self.shards.get(index) else {
+            return (ShardReply::refused(ErrorCode::NOT_COORDINATOR), None);
+        };
+
+        shard.ask_watching(&self.shards.common, |machine, token, now| {
+            machine.know(metadata);
+            machine.commit_offsets(request, api_version, token, now)
         })
     }
 

@@ -29,7 +29,8 @@ use keld_wire::messages::{
     DeleteGroupsRequest, DeleteTopicsRequest, DescribeGroupsRequest, FindCoordinatorRequest,
     HeartbeatRequest, HeartbeatResponse, IncrementalAlterConfigsRequest, JoinGroupRequest,
     JoinGroupResponse, LeaveGroupRequest, ListGroupsRequest, OffsetCommitRequest,
-    OffsetCommitResponse, OffsetDeleteRequest, OffsetFetchRequest, SyncGroupRequest,
+    OffsetCommitResponse, OffsetDeleteRequest, OffsetFetchRequest, OffsetFetchResponse,
+    SyncGroupRequest,
 };
 use keld_wire::{ApiKey, Str};
 use std::time::Duration;
@@ -645,6 +646,54 @@ fn a_coordinator_outlives_an_isr_that_falls_below_the_minimum() {
         let response = client.call(commit("g", "t", id, 5), 9).await;
         assert_eq!(errors_of(&response)[0], (0, ErrorCode::NONE));
         assert_eq!(committed(&mut client, "g", "t", id, 9).await, 5);
+    });
+}
+
+#[test]
+fn commits_and_reads_of_several_connections_wait_for_the_same_high_watermark() {
+    let world = world();
+    let id = world.create("t", 1, &[]);
+    let mut lagging = Lagging::new(&world);
+    let (writers, mut reader) = world.talk(move |env| async move {
+        let mut writers = Vec::new();
+        for offset in [3, 4] {
+            let mut writer = Client::connect(&env).await;
+            writer.send(&commit("g", "t", id, offset), 9).await;
+            writers.push(writer);
+            env.clock.sleep_until(env.clock.monotonic() + Duration::from_millis(100)).await;
+        }
+        let mut reader = Client::connect(&env).await;
+        reader.send(&fetch_all("g"), 9).await;
+        (writers, reader)
+    });
+    world.run_for(Duration::from_secs(1));
+
+    lagging.set_isr(&[1]);
+    world.talk(move |_| async move {
+        for mut writer in writers {
+            let (_, response) = writer.receive(ApiKey::OffsetCommit, 9).await.unwrap();
+            assert_eq!(errors_of(&response)[0], (0, ErrorCode::NONE));
+        }
+        let (_, read): (_, OffsetFetchResponse) =
+            reader.receive(ApiKey::OffsetFetch, 9).await.unwrap();
+        assert_eq!(read.groups[0].topics[0].partitions[0].committed_offset, 4);
+    });
+}
+
+#[test]
+fn a_commit_whose_request_is_dropped_holds_up_no_other_request() {
+    let world = world();
+    let id = world.create("t", 1, &[]);
+    let groups = std::sync::Arc::clone(&world.node.groups);
+    let dropped = async move { groups.commit_offsets(&commit("g", "t", id, 3), 9).1.is_some() };
+    let was_watching = world.simulation.run(&world.process, dropped).unwrap();
+    assert!(was_watching, "a commit that waits for the disk starts no task");
+
+    world.talk(move |env| async move {
+        let mut client = Client::connect(&env).await;
+        let began = env.clock.monotonic();
+        assert_eq!(committed(&mut client, "g", "t", id, 9).await, 3);
+        assert!(env.clock.monotonic() - began < Duration::from_secs(1), "no timeout was needed");
     });
 }
 

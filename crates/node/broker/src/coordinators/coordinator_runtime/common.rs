@@ -7,9 +7,8 @@ use keld_coordinator::Now;
 use keld_env::Env;
 use keld_record::Compression;
 use keld_types::{BrokerId, TopicIdPartition, TopicName};
-use parking_lot::Mutex;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::Notify;
 
@@ -51,24 +50,29 @@ pub(crate) struct Common<M> {
 /// every shard.
 #[derive(Default)]
 pub(super) struct TimerSignal {
-    /// When the task wakes by itself. `None` if it has no deadline or is visiting the shards.
-    armed: Mutex<Option<Duration>>,
+    /// When the task wakes by itself, in nanoseconds. 0 if it has no deadline or is visiting the
+    /// shards. The shards' mutexes order a visit and a change.
+    armed_ns: AtomicU64,
     pub(super) changed: Notify,
 }
 
 impl TimerSignal {
     pub(super) fn arm(&self, deadline: Option<Duration>) {
-        *self.armed.lock() = deadline;
+        self.armed_ns.store(deadline.map_or(0, nanoseconds), Ordering::Release);
     }
 
     /// Makes the task wake by a shard's next `deadline`. Call it after changing the shard.
     pub(super) fn wake_by(&self, deadline: Option<Duration>) {
         let Some(deadline) = deadline else { return };
-        let armed = *self.armed.lock();
-        if armed.is_none_or(|armed| deadline < armed) {
+        let armed_ns = self.armed_ns.load(Ordering::Acquire);
+        if armed_ns == 0 || nanoseconds(deadline) < armed_ns {
             self.changed.notify_one();
         }
     }
+}
+
+fn nanoseconds(time: Duration) -> u64 {
+    u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
 }
 
 impl<M> Common<M> {

@@ -47,8 +47,8 @@ fn have_topics_changed(loaded: &LoadedDelta) -> bool {
 #[derive(Debug)]
 pub(super) struct Metadata {
     topics_version: i64,
-    image: Arc<ClusterImage>,
-    config: Arc<NodeConfig>,
+    pub(super) image: Arc<ClusterImage>,
+    pub(super) config: Arc<NodeConfig>,
     node_context: Arc<NodeContext>,
 }
 

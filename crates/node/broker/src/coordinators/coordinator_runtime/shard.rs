@@ -2,8 +2,9 @@
 
 use super::append::{AppendFailure, append};
 use super::common::Common;
+use futures_util::FutureExt as _;
 use keld_coordinator::{CoordinatorMachine, CoordinatorRecord, Now, Reply, ReplyToken, Step};
-use keld_replication::{Partition, PartitionError};
+use keld_replication::{Appended, Partition, PartitionError};
 use keld_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName};
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
@@ -59,6 +60,23 @@ pub(crate) enum ShardReply<R = Reply> {
     Later(oneshot::Receiver<R>),
 }
 
+/// An append whose commit its own request reports to the shard, which saves a task and two task
+/// switches. If it is dropped, the shard learns of the commit with a later request or timer.
+pub(crate) struct CommitWatch<M: CoordinatorMachine> {
+    shard: Arc<Shard<M>>,
+    common: Arc<Common<M>>,
+    /// The high watermark at which the append is committed.
+    required: Offset,
+}
+
+/// The result of carrying out a `Step` and those that follow from it.
+struct Executed<R> {
+    /// The reply to the caller's own request, if it is ready.
+    reply: Option<R>,
+    /// The last append, if it succeeded.
+    appended: Option<Appended>,
+}
+
 impl<R: From<ErrorCode>> ShardReply<R> {
     /// Builds an immediate error reply for a request that no coordinator shard accepted.
     pub(super) fn refused(error: ErrorCode) -> Self {
@@ -73,6 +91,31 @@ impl<R: From<ErrorCode>> ShardReply<R> {
                 receiver.await.unwrap_or_else(|_| ErrorCode::NOT_COORDINATOR.into())
             }
         }
+    }
+
+    /// Like [`reply`](Self::reply), for the result of [`Shard::ask_watching`].
+    pub(crate) async fn reply_watching<M: CoordinatorMachine>(
+        self,
+        watch: Option<CommitWatch<M>>,
+    ) -> R {
+        let mut reply = std::pin::pin!(self.reply());
+        if let Some(CommitWatch { shard, common, required }) = watch {
+            let committed = shard.partition.committed(required, shard.leader_epoch);
+            let moved = tokio::select! {
+                biased;
+                // A timeout, an unload or another request can reply first.
+                sent = &mut reply => return sent,
+                moved = committed => moved,
+            };
+            // This takes the task's waker out of the channel, so that the task does not wake itself.
+            if let Some(sent) = reply.as_mut().now_or_never() {
+                return sent;
+            }
+            if shard.unload_unless_committed(&common, moved) {
+                shard.report_commit(&common, required);
+            }
+        }
+        reply.await
     }
 }
 
@@ -149,26 +192,59 @@ impl<M: CoordinatorMachine> Shard<M> {
         common: &Arc<Common<M>>,
         request: impl FnOnce(&mut M, ReplyToken, Now) -> Step<M::Reply>,
     ) -> ShardReply<M::Reply> {
+        self.serve(common, request, false).0
+    }
+
+    /// Like [`ask`](Self::ask), but the caller awaits the commit itself, with
+    /// [`ShardReply::reply_watching`]. Only the reply may depend on the request's records being
+    /// committed, because the caller can be dropped.
+    pub(super) fn ask_watching(
+        self: Arc<Self>,
+        common: &Arc<Common<M>>,
+        request: impl FnOnce(&mut M, ReplyToken, Now) -> Step<M::Reply>,
+    ) -> (ShardReply<M::Reply>, Option<CommitWatch<M>>) {
+        let (reply, required) = self.serve(common, request, true);
+        let watch = |required| CommitWatch { shard: self, common: Arc::clone(common), required };
+        (reply, required.map(watch))
+    }
+
+    /// Runs a request. If `caller_watches`, also returns the high watermark that it has to await.
+    fn serve(
+        self: &Arc<Self>,
+        common: &Arc<Common<M>>,
+        request: impl FnOnce(&mut M, ReplyToken, Now) -> Step<M::Reply>,
+        caller_watches: bool,
+    ) -> (ShardReply<M::Reply>, Option<Offset>) {
         let mut state = self.state();
         let serving = match &mut *state {
             State::Serving(serving) => serving,
             State::Loading(_) => {
-                return ShardReply::refused(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS);
+                return (ShardReply::refused(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS), None);
             }
-            State::Unloaded => return ShardReply::refused(ErrorCode::NOT_COORDINATOR),
+            State::Unloaded => return (ShardReply::refused(ErrorCode::NOT_COORDINATOR), None),
         };
         let token = ReplyToken::new(common.next_token.fetch_add(1, Ordering::Relaxed));
-        let (sender, mut receiver) = oneshot::channel();
-        serving.waiting.insert(token, sender);
-        let step = request(&mut serving.machine, token, common.now());
-        self.drive(common, serving, step);
+        let now = common.now();
+        let step = request(&mut serving.machine, token, now);
+        let Executed { reply, appended } = self.execute(common, serving, step, now, Some(token));
+
+        let required = appended.filter(|_| caller_watches && reply.is_none()).map(|it| it.required);
+        if required.is_none() {
+            self.watch(common, serving);
+        }
+        let reply = match reply {
+            Some(reply) => ShardReply::Now(reply),
+            None => {
+                let (sender, receiver) = oneshot::channel();
+                serving.waiting.insert(token, sender);
+                ShardReply::Later(receiver)
+            }
+        };
+
         let deadline = serving.machine.next_deadline();
         drop(state);
         common.timer.wake_by(deadline);
-        match receiver.try_recv() {
-            Ok(reply) => ShardReply::Now(reply),
-            Err(_) => ShardReply::Later(receiver),
-        }
+        (reply, required)
     }
 
     /// Calls `look` with read-only access to the coordinator's state machine. Fails if the shard is
@@ -232,26 +308,47 @@ impl<M: CoordinatorMachine> Shard<M> {
         serving.machine.next_deadline()
     }
 
-    /// Carries out a `Step`, the output of the coordinator's state machine: sends its replies,
-    /// appends its records and does the same for any resulting steps.
+    /// Carries out `step`, and makes sure that the commit of its records is reported.
     fn drive(
         self: &Arc<Self>,
         common: &Arc<Common<M>>,
         serving: &mut Serving<M>,
-        mut step: Step<M::Reply>,
+        step: Step<M::Reply>,
     ) {
+        self.execute(common, serving, step, common.now(), None);
+        self.watch(common, serving);
+    }
+
+    /// Carries out a `Step`, the output of the coordinator's state machine: sends its replies,
+    /// appends its records and does the same for any resulting steps. The reply to the request
+    /// `own` is returned instead of sent.
+    fn execute(
+        &self,
+        common: &Common<M>,
+        serving: &mut Serving<M>,
+        mut step: Step<M::Reply>,
+        now: Now,
+        own: Option<ReplyToken>,
+    ) -> Executed<M::Reply> {
+        let mut reply = None;
+        let mut appended = None;
         loop {
+            let position = step.replies.iter().position(|(token, _)| Some(*token) == own);
+            if let Some(position) = position {
+                reply = reply.or(Some(step.replies.remove(position).1));
+            }
             send(&mut serving.waiting, step.replies);
-            let now = common.now();
+
             step = if !step.records.is_empty() {
-                self.append(common, serving, &step.records, now)
-            } else if let Some(seen) = self.new_high_watermark(serving) {
+                let (next, result) = self.append(common, serving, &step.records, now);
+                appended = result;
+                next
+            } else if let Some(seen) = self.new_high_watermark(serving, appended) {
                 serving.machine.committed(seen, now)
             } else {
-                break;
+                return Executed { reply, appended };
             };
         }
-        self.watch(common, serving);
     }
 
     fn append(
@@ -260,12 +357,14 @@ impl<M: CoordinatorMachine> Shard<M> {
         serving: &mut Serving<M>,
         records: &[CoordinatorRecord],
         now: Now,
-    ) -> Step<M::Reply> {
+    ) -> (Step<M::Reply>, Option<Appended>) {
         let compression = common.options.compression;
         // The log validates a batch's timestamp against the local clock.
         let local_ms = common.env.clock.wall_ms();
         match append(&self.partition, self.leader_epoch, records, local_ms, compression) {
-            Ok(appended) => serving.machine.appended(appended.info.first_offset, now),
+            Ok(appended) => {
+                (serving.machine.appended(appended.info.first_offset, now), Some(appended))
+            }
             Err(AppendFailure { code, reason }) => {
                 let partition = self.partition.topic_partition();
                 // Rate-limited, because members keep retrying.
@@ -273,23 +372,70 @@ impl<M: CoordinatorMachine> Shard<M> {
                 {
                     tracing::warn!(%partition, reason, "cannot append coordinator records");
                 }
-                serving.machine.append_failed(code, now)
+                (serving.machine.append_failed(code, now), None)
             }
         }
     }
 
     /// Returns the partition's high watermark if it has advanced since the last call and the
     /// coordinator's state machine has uncommitted records. Returns `None` in all other cases.
-    fn new_high_watermark(&self, serving: &mut Serving<M>) -> Option<Offset> {
+    /// An append that was just made, `appended`, saves locking the partition.
+    fn new_high_watermark(
+        &self,
+        serving: &mut Serving<M>,
+        appended: Option<Appended>,
+    ) -> Option<Offset> {
         if !serving.machine.has_uncommitted() {
             return None;
         }
-        let seen = self.partition.offsets()?.high_watermark;
+        let seen = match appended {
+            Some(appended) => appended.is_committed.then_some(appended.required)?,
+            None => self.partition.offsets()?.high_watermark,
+        };
         if seen <= serving.committed {
             return None;
         }
         serving.committed = seen;
         Some(seen)
+    }
+
+    /// Returns whether `moved`, the result of a wait for the high watermark, is a commit. Otherwise
+    /// unloads the shard.
+    fn unload_unless_committed(
+        &self,
+        common: &Common<M>,
+        moved: Result<(), PartitionError>,
+    ) -> bool {
+        match moved {
+            // The high watermark advanced. A later ISR shrink does not undo the commit.
+            Ok(()) | Err(PartitionError::NotEnoughReplicasAfterAppend { .. }) => true,
+            // Leadership or the log was lost, so uncommitted records may be lost too.
+            Err(error) => {
+                let partition = self.partition.topic_partition();
+                tracing::debug!(%partition, %error, "coordinator unloaded after a failed commit");
+                self.unload(common);
+                false
+            }
+        }
+    }
+
+    /// Tells the state machine that the high watermark has reached `reached`. It starts no task,
+    /// because every later append already has one, or a [`CommitWatch`].
+    fn report_commit(&self, common: &Common<M>, reached: Offset) {
+        let mut state = self.state();
+        let State::Serving(serving) = &mut *state else { return };
+        if reached <= serving.committed {
+            return;
+        }
+
+        serving.committed = reached;
+        let now = common.now();
+        let step = serving.machine.committed(reached, now);
+        self.execute(common, serving, step, now, None);
+
+        let deadline = serving.machine.next_deadline();
+        drop(state);
+        common.timer.wake_by(deadline);
     }
 
     /// If the shard has uncommitted records, starts a task that reports high watermark advances to
@@ -312,20 +458,11 @@ async fn watch_commits<M: CoordinatorMachine>(
 ) {
     loop {
         let moved = shard.partition.committed(seen.next(), shard.leader_epoch).await;
+        if !shard.unload_unless_committed(&common, moved) {
+            return;
+        }
         let mut state = shard.state();
         let State::Serving(serving) = &mut *state else { return };
-        match moved {
-            // The high watermark advanced. A later ISR shrink does not undo the commit.
-            Ok(()) | Err(PartitionError::NotEnoughReplicasAfterAppend { .. }) => {}
-            // Leadership or the log was lost, so uncommitted records may be lost too.
-            Err(error) => {
-                drop(state);
-                let partition = shard.partition.topic_partition();
-                tracing::debug!(%partition, %error, "coordinator unloaded after a failed commit");
-                shard.unload(&common);
-                return;
-            }
-        }
         shard.drive(&common, serving, Step::default());
         seen = serving.committed;
         if !serving.machine.has_uncommitted() {

@@ -36,9 +36,7 @@ pub(crate) fn handle(
     if request.topics.is_empty() {
         return refused.into_response().into();
     }
-    let asked = api.groups.ask(&request.group_id, |shard, token, now| {
-        shard.commit_offsets(&request, context.version, token, now)
-    });
+    let (asked, watch) = api.groups.commit_offsets(&request, context.version);
 
     // An offset reset is a commit by a client that is not a member of the group.
     let client = if request.generation_id_or_member_epoch < 0 { context.audited() } else { None };
@@ -53,8 +51,10 @@ pub(crate) fn handle(
     };
     match asked {
         ShardReply::Now(reply) => respond(reply).into(),
-        later @ ShardReply::Later(_) => Reply::later(async move { respond(later.reply().await) })
-            .detached_if(is_audited, &api.node_context.env),
+        later @ ShardReply::Later(_) => {
+            Reply::later(async move { respond(later.reply_watching(watch).await) })
+                .detached_if(is_audited, &api.node_context.env)
+        }
     }
 }
 
