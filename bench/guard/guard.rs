@@ -1,4 +1,4 @@
-//! The steps of one produce and one fetch, for Callgrind to count their instructions.
+//! The steps of one produce, one fetch and one offset commit, for Callgrind to count their instructions.
 //!
 //! Given a step's name, the program prepares that step and runs it once inside [`counted`], the
 //! only function that Callgrind measures. Without a name it lists the steps. The same binary gives
@@ -6,6 +6,9 @@
 //! `cargo xtask guard` runs every step and compares with `bench/guard/baseline.tsv`.
 
 use bytes::Bytes;
+use keld_coordinator::{
+    CoordinatorConfig, CoordinatorMachine as _, GroupShard, Now, ReplyToken, Step,
+};
 use keld_env::os::OsDisk;
 use keld_log::{
     AppendInfo, AppendOrigin, DirectoryKind, FetchData, LeaderAppend, LogConfig, LogDirectory,
@@ -21,9 +24,14 @@ use keld_types::{
 };
 use keld_wire::messages::fetch_request::{FetchPartition, FetchTopic};
 use keld_wire::messages::fetch_response::{FetchableTopicResponse, PartitionData};
+use keld_wire::messages::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
 use keld_wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use keld_wire::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};
-use keld_wire::messages::{FetchRequest, FetchResponse, ProduceRequest, ProduceResponse};
+use keld_wire::messages::{
+    FetchRequest, FetchResponse, OffsetCommitRequest, ProduceRequest, ProduceResponse,
+};
 use keld_wire::{
     Decode as _, Decoder, Encoded, Encoder, Records, RecordsPart, Request, RequestPreamble,
     Response, Str, encode_request,
@@ -33,6 +41,7 @@ use std::io::Write as _;
 use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The same allocator as the broker's, so that the instruction counts include its cost.
 #[global_allocator]
@@ -44,6 +53,8 @@ const EPOCH: LeaderEpoch = LeaderEpoch::new(3);
 /// The API versions that Kafka 4 clients use when addressing a topic by name.
 const PRODUCE_VERSION: i16 = 12;
 const FETCH_VERSION: i16 = 12;
+const COMMIT_VERSION: i16 = 9;
+const NOW: Now = Now { wall_ms: NOW_MS, monotonic: Duration::ZERO };
 /// The number of batches written to a log before the measured operation runs, enough for two
 /// hundred index entries.
 const BATCHES: usize = 200;
@@ -215,6 +226,27 @@ fn log_to_read(offset: i64) -> (PartitionLog, ReadBounds, Offset) {
     (log, bounds, Offset::new(offset))
 }
 
+/// Prepares an offset commit of a group that has committed once, with the offset of its record.
+fn shard_to_commit() -> (GroupShard, OffsetCommitRequest, Offset) {
+    let mut shard = GroupShard::new(CoordinatorConfig::default());
+    drop(shard.finish_loading(NOW));
+    let topic = OffsetCommitRequestTopic {
+        name: text(TOPIC),
+        partitions: vec![OffsetCommitRequestPartition::default()],
+        ..OffsetCommitRequestTopic::default()
+    };
+    let request = OffsetCommitRequest {
+        group_id: text("billing"),
+        generation_id_or_member_epoch: -1,
+        topics: vec![topic],
+        ..OffsetCommitRequest::default()
+    };
+
+    let mut input = (shard, request, Offset::ZERO);
+    assert_eq!(commit_1_coordinate(&mut input).replies.len(), 1, "the commit is acknowledged");
+    input
+}
+
 fn encode(response: &Response, version: i16) -> Encoded {
     let mut out = Encoder::with_capacity(256);
     response.encode(&mut out, version).expect("encoded");
@@ -265,6 +297,15 @@ fn fetch_3_encode(response: &mut Response) -> Encoded {
     encode(black_box(&*response), FETCH_VERSION)
 }
 
+fn commit_1_coordinate(
+    (shard, request, end): &mut (GroupShard, OffsetCommitRequest, Offset),
+) -> Step {
+    drop(shard.commit_offsets(black_box(&*request), COMMIT_VERSION, ReplyToken::new(0), NOW));
+    drop(shard.appended(*end, NOW));
+    *end = end.next();
+    shard.committed(*end, NOW)
+}
+
 /// Runs the measured operation. Callgrind counts instructions only inside this function, so it must
 /// not be inlined.
 #[inline(never)]
@@ -313,6 +354,7 @@ const STEPS: &[(&str, fn())] = &[
     ("fetch_3_encode one_partition", || {
         once(warm(fetch_response(), FETCH_VERSION), fetch_3_encode)
     }),
+    ("commit_1_coordinate one_partition", || once(shard_to_commit(), commit_1_coordinate)),
 ];
 
 fn main() -> ExitCode {

@@ -1,4 +1,4 @@
-//! `cargo xtask guard [--renew]`: checks the instruction counts of one produce and one fetch.
+//! `cargo xtask guard [--renew]`: checks the instruction counts of a produce, a fetch and a commit.
 //!
 //! Runs the steps of `bench/guard` under Callgrind and compares each with
 //! `bench/guard/baseline.tsv`. A step more than 2 % above its baseline fails. `--renew` writes the
@@ -22,7 +22,7 @@ const BASELINE: &str = "bench/guard/baseline.tsv";
 const PERCENT_MAX: u64 = 2;
 
 const HEAD: &str = "\
-# Instructions of one produce and one fetch, step by step: name, count. Written by `cargo xtask guard --renew`.
+# Instructions of a produce, a fetch and a commit, step by step: name, count. Written by `cargo xtask guard --renew`.
 ";
 
 /// Instruction counts by the name of the measured operation.
