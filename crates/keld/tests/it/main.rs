@@ -30,6 +30,7 @@ mod operations_docs;
 mod portable;
 mod record_search;
 mod redrive;
+mod request_counts;
 mod skip_record;
 mod sql_executable;
 mod storage_tasks;

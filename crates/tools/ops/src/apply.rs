@@ -197,7 +197,7 @@ impl ApplyPlan {
     }
 
     /// Applies the changes in order and passes each to `on_applied`, with its warnings. Stops at the
-    /// first failure, but the other new topics of the same request are still created and passed on.
+    /// first failure, but the other changes of the same request are still applied and passed on.
     pub async fn execute(&self, mut on_applied: impl FnMut(ChangeReport, Vec<String>)) -> Outcome {
         for batch in batches(&self.plan.changes) {
             let report = |change: &Change, warnings: Vec<String>| {

@@ -89,6 +89,13 @@ impl Change {
         }
     }
 
+    pub(super) fn acl(&self) -> Option<&Acl> {
+        match self {
+            Self::Grant(acl) | Self::Revoke(acl) => Some(acl),
+            _ => None,
+        }
+    }
+
     pub(super) fn verb(&self) -> &'static str {
         match self {
             Self::Create(_)

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU32;
 
 use keld_client::{
-    Admin, ApiError, ClientError, ConfigEntry, ConfigOperation, ConfigResource, ConfigResourceType,
-    NewTopic, QuotaEntity, QuotaMatch, ScramChange,
+    Admin, ApiError, ApiResult, ClientError, ConfigEntry, ConfigOperation, ConfigResource,
+    ConfigResourceType, NewTopic, QuotaEntity, QuotaMatch, ScramChange,
 };
 use keld_command::sql_declarations::SqlRequest;
 use keld_links::is_link_option;
@@ -277,18 +277,14 @@ impl TargetCluster {
         is_check: bool,
         mut on_applied: impl FnMut(&Change, Vec<String>),
     ) -> Outcome {
-        let topics: Vec<NewTopic> = batch.iter().filter_map(Change::new_topic).cloned().collect();
-        let mut results = BTreeMap::new();
-        if topics.len() > 1 {
-            results = self.admin.create_topics(&topics, is_check).await?;
-        }
+        let mut results = Box::pin(self.apply_together(batch, is_check)).await?.into_iter();
 
         let mut outcome: Outcome = Ok(());
         for change in batch {
-            let result = change.new_topic().and_then(|topic| results.remove(&topic.name));
+            let result = results.next().flatten();
             match result {
-                // A topic after a failed one exists too, so it must be reported.
-                Some(Ok(_)) => on_applied(change, Vec::new()),
+                // A change after a failed one is applied too, so it must be reported.
+                Some(Ok(())) => on_applied(change, Vec::new()),
                 _ if outcome.is_err() => {}
                 Some(Err(error)) if !may_succeed_alone(&error) => {
                     outcome = Err(named_error(&change.what(), &error));
@@ -300,6 +296,47 @@ impl TargetCluster {
             }
         }
         outcome
+    }
+
+    /// Sends a batch of several changes in one request, and returns their results in order. A change
+    /// without a result must be applied alone.
+    async fn apply_together(
+        &self,
+        batch: &[Change],
+        is_check: bool,
+    ) -> Result<Vec<Option<ApiResult<()>>>, Failure> {
+        let admin = &self.admin;
+        Ok(match batch {
+            [Change::Create(_), _, ..] => {
+                let topics: Vec<NewTopic> =
+                    batch.iter().filter_map(Change::new_topic).cloned().collect();
+                let mut results = admin.create_topics(&topics, is_check).await?;
+                topics.iter().map(|topic| Some(results.remove(&topic.name)?.map(drop))).collect()
+            }
+            [Change::Settings { .. }, _, ..] => {
+                let mut resources = Vec::new();
+                let mut changes = BTreeMap::new();
+                for change in batch {
+                    if let Change::Settings { of, settings } = change {
+                        resources.push(of);
+                        changes.insert(of.clone(), config_operations(settings));
+                    }
+                }
+                let mut results = admin.alter_configs(&changes, is_check).await?;
+                resources.into_iter().map(|of| results.remove(of)).collect()
+            }
+            [Change::Grant(_), _, ..] if !is_check => {
+                let acls: Vec<Acl> = batch.iter().filter_map(Change::acl).cloned().collect();
+                admin.create_acls(&acls).await?.into_iter().map(Some).collect()
+            }
+            [Change::Revoke(_), _, ..] if !is_check => {
+                let filters: Vec<AclFilter> =
+                    batch.iter().filter_map(Change::acl).map(AclFilter::just).collect();
+                let results = admin.delete_acls(&filters).await?;
+                results.into_iter().map(|result| Some(result.map(drop))).collect()
+            }
+            _ => Vec::new(),
+        })
     }
 
     /// Applies a change, or only validates it if `is_check`. Returns its warnings.
@@ -316,12 +353,7 @@ impl TargetCluster {
                 admin.create_partitions(topic, to, None, is_check).await?
             }
             Change::Settings { of, settings } => {
-                let operations = settings.iter().map(|setting| {
-                    let value = setting.to.clone();
-                    let operation = value.map_or(ConfigOperation::Delete, ConfigOperation::Set);
-                    (setting.name.clone(), operation)
-                });
-                let changes = BTreeMap::from([(of.clone(), operations.collect())]);
+                let changes = BTreeMap::from([(of.clone(), config_operations(settings))]);
                 admin.alter_configs(&changes, is_check).await?.into_values().collect()
             }
             Change::Schema { subject, schema, .. } => {
@@ -391,7 +423,15 @@ impl TargetCluster {
     }
 }
 
-/// Whether the size of a CreateTopics request may be the reason for a topic's `error`.
+fn config_operations(settings: &[Setting]) -> Vec<(String, ConfigOperation)> {
+    let operations = settings.iter().map(|setting| {
+        let operation = setting.to.clone().map_or(ConfigOperation::Delete, ConfigOperation::Set);
+        (setting.name.clone(), operation)
+    });
+    operations.collect()
+}
+
+/// Whether the size of a request may be the reason for the `error` of one of its changes.
 fn may_succeed_alone(error: &ApiError) -> bool {
     matches!(error.code, ErrorCode::POLICY_VIOLATION | ErrorCode::THROTTLING_QUOTA_EXCEEDED)
 }

@@ -1,0 +1,56 @@
+//! Commands on many objects, which must not take a request or a connection for each.
+
+use std::fs;
+
+use crate::record_search::ok;
+use crate::{Dev, WITH_RIGHTS};
+
+/// The number of objects in a test. The node's own services send far fewer requests of one API.
+const MANY: usize = 120;
+
+/// Runs the command `line`. Returns its output, and the number of `api` requests during the run.
+fn counted(dev: &Dev, api: &str, line: &str) -> (String, usize) {
+    let prefix = format!("keld_requests_total{{api=\"{api}\"}} ");
+    let total = || -> usize {
+        let metrics = dev.get("/metrics");
+        let count = metrics.lines().find_map(|line| line.strip_prefix(prefix.as_str()));
+        count.expect("a counter").parse().expect("a number")
+    };
+
+    let before = total();
+    let output = ok(dev, line, "");
+    (output, total() - before)
+}
+
+/// Names in sorted order.
+fn names() -> Vec<String> {
+    (0..MANY).map(|index| format!("n{index:03}")).collect()
+}
+
+#[test]
+fn apply_grants_and_revokes_acls_in_batches() {
+    let dir = tempfile::tempdir().expect("temporary directory");
+    let dev = Dev::start_with(&dir.path().join("data"), &WITH_RIGHTS);
+    let folder = dir.path().join("cluster");
+    let file = folder.join("users/anna.properties");
+    fs::create_dir_all(folder.join("users")).expect("created");
+    let line = format!("apply -f {} --prune", folder.display());
+    let report = |verb: &str, operation: &str| -> String {
+        let lines = names().into_iter();
+        let lines = lines.map(|name| format!("{verb} ACL User:anna may {operation} topic {name}"));
+        Vec::from_iter(lines).join("\n") + "\n"
+    };
+
+    let topics = names().join(",topic:");
+    fs::write(&file, format!("read=topic:{topics}\n")).expect("written");
+    let (output, requests) = counted(&dev, "CreateAcls", &line);
+    assert_eq!(output, report("create", "READ"));
+    assert!(requests <= 2, "{requests}");
+
+    fs::write(&file, format!("write=topic:{topics}\n")).expect("written");
+    let expected = report("create", "WRITE") + report("delete", "READ").as_str();
+    let (output, requests) = counted(&dev, "DeleteAcls", &line);
+    assert_eq!(output, expected);
+    assert!(requests <= 2, "{requests}");
+    dev.stop();
+}
