@@ -60,7 +60,9 @@ impl TargetCluster {
         }
         if let Some(users) = &wanted.users {
             current.passwords = self.admin.describe_scram_credentials(&[]).await?;
-            current.acls = self.acls(users).await?;
+            for acl in self.acls(users).await? {
+                current.acls.entry(acl.principal.clone()).or_default().insert(acl);
+            }
             current.user_quotas = self.quotas("user").await?;
             current.super_users = self.super_users().await?;
         }
@@ -231,15 +233,15 @@ impl TargetCluster {
         Ok(())
     }
 
-    async fn acls(&self, users: &BTreeMap<String, User>) -> Result<BTreeSet<Acl>, Failure> {
+    async fn acls(&self, users: &BTreeMap<String, User>) -> Result<Vec<Acl>, Failure> {
         match self.admin.describe_acls(&AclFilter::ALL).await {
-            Ok(acls) => Ok(acls.into_iter().collect()),
+            Ok(acls) => Ok(acls),
             // Without an authorizer there are no ACLs, which is fine if none are declared.
             Err(ClientError::Api { error, .. })
                 if error.code == ErrorCode::SECURITY_DISABLED
                     && users.values().all(|user| user.acls.is_empty()) =>
             {
-                Ok(BTreeSet::new())
+                Ok(Vec::new())
             }
             Err(error) => Err(error.into()),
         }

@@ -41,7 +41,8 @@ pub(super) struct ClusterState {
     pub(super) all_subjects: Vec<String>,
     /// Each user's SCRAM mechanisms and iteration counts.
     pub(super) passwords: BTreeMap<String, Vec<(i8, i32)>>,
-    pub(super) acls: BTreeSet<Acl>,
+    /// ACLs by principal.
+    pub(super) acls: BTreeMap<String, BTreeSet<Acl>>,
     /// Quotas by user. `*` is the default entity.
     pub(super) user_quotas: BTreeMap<String, Quotas>,
     /// Quotas by client ID.
@@ -332,14 +333,13 @@ impl Plan {
         current: &ClusterState,
         options: PlanOptions,
     ) {
+        let none = BTreeSet::new();
         let mut revocations = Vec::new();
         for (name, user) in users {
             self.password(name, user.password.as_ref(), current, options);
-            let all = current.acls.iter().filter(|acl| acl.principal == principal(name));
-            let all: BTreeSet<&Acl> = all.collect();
-            let new = user.acls.iter().filter(|acl| !all.contains(acl));
-            self.changes.extend(new.cloned().map(Change::Grant));
-            for acl in all.into_iter().filter(|acl| !user.acls.contains(acl)) {
+            let all = current.acls.get(&principal(name)).unwrap_or(&none);
+            self.changes.extend(user.acls.difference(all).cloned().map(Change::Grant));
+            for acl in all.difference(&user.acls) {
                 if options.prune {
                     revocations.push(Change::Revoke(acl.clone()));
                 } else {
@@ -542,7 +542,7 @@ impl Plan {
         }
         self.other_reports(wanted, current, goes)?;
         if let Some(users) = &wanted.users {
-            let of_acls = current.acls.iter().filter_map(|acl| acl.principal.strip_prefix("User:"));
+            let of_acls = current.acls.keys().filter_map(|name| name.strip_prefix("User:"));
             let known = current.passwords.keys().chain(current.user_quotas.keys());
             let known: BTreeSet<&str> = known.map(String::as_str).chain(of_acls).collect();
             for user in known.into_iter().filter(|name| !users.contains_key(*name)) {

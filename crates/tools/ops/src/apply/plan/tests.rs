@@ -136,7 +136,10 @@ fn people(folder: &DesiredState) -> ClusterState {
             ("bob".to_owned(), vec![(ScramHash::Sha256.id(), 4096)]),
             ("node".to_owned(), vec![(ScramHash::Sha512.id(), 4096)]),
         ]),
-        acls: anna.acls.iter().cloned().chain(bob).collect(),
+        acls: BTreeMap::from([
+            ("User:anna".to_owned(), anna.acls.clone()),
+            ("User:bob".to_owned(), bob.collect()),
+        ]),
         user_quotas: BTreeMap::from([("anna".to_owned(), anna.quotas.clone())]),
         super_users: ["User:node".to_owned()].into(),
         ..ClusterState::default()
