@@ -23,16 +23,13 @@ pub(super) fn is_skipped(file: &str) -> bool {
     file.starts_with('.') || file.ends_with('~')
 }
 
-/// Whether `declared` looks like a misspelling of `existing`: it differs only in case, separators or
-/// extra file extensions, as with `Orders.properties` or `orders.properties.properties` for `orders`.
-pub(super) fn is_misnamed(declared: &str, existing: &str) -> bool {
-    let normalised = |name: &str| {
-        let name = name.trim().to_lowercase();
-        let extensions = [".properties", ".txt", ".avsc", ".json", ".proto"];
-        let stem = extensions.into_iter().find_map(|extension| name.strip_suffix(extension));
-        stem.unwrap_or(&name).replace(['_', '-'], ".")
-    };
-    declared != existing && normalised(declared) == normalised(existing)
+/// Removes the differences by which a file is likely to be misnamed: case, surrounding spaces, a
+/// second extension, and the choice of separators.
+pub(super) fn normalised(name: &str) -> String {
+    let name = name.trim().to_lowercase();
+    let extensions = [".properties", ".txt", ".avsc", ".json", ".proto"];
+    let stem = extensions.into_iter().find_map(|extension| name.strip_suffix(extension));
+    stem.unwrap_or(&name).replace(['_', '-'], ".")
 }
 
 /// Lists the resource declaration files in `folder`, sorted. A file whose extension is not in

@@ -10,7 +10,7 @@ use keld_types::TopicName;
 
 use super::change::{Change, QuotaOwner, ReportAction, Setting, name_of};
 use super::desired_state::{DesiredState, Topic};
-use super::file_names::is_misnamed;
+use super::file_names::normalised;
 use super::pipes::{self, Differences};
 use super::prunable_resources::Kind;
 use super::reports;
@@ -71,10 +71,11 @@ impl ClusterState {
     /// The topics that `--prune` deletes, alone or with their views, unless a hidden pipe or view
     /// needs them.
     pub(super) fn prunable_topics(&self, wanted: &DesiredState) -> Vec<String> {
+        let users = self.flow.users_by_topic();
         let topics = self.others.iter().map(TopicName::as_str).filter(|topic| {
             !topic.starts_with(INTERNAL_PREFIX)
                 && wanted.owns(Kind::Topic, topic)
-                && self.flow.user_of(topic).is_none()
+                && !users.contains_key(*topic)
         });
         let views = self.sql.stored.keys().map(String::as_str).filter(|name| {
             !self.sql.declared.contains_key(*name)
@@ -470,8 +471,9 @@ impl Plan {
         current: &ClusterState,
         options: PlanOptions,
     ) -> Result<(), Failure> {
+        let declared = DeclaredNames::of(wanted);
         let goes = |kind, name: &str| match options.prune && wanted.owns(kind, name) {
-            true => check_not_misnamed(wanted, kind, name).map(|()| true),
+            true => declared.check_not_misnamed(kind, name).map(|()| true),
             false => Ok(false),
         };
         if let Some(topics) = &wanted.topics {
@@ -482,16 +484,21 @@ impl Plan {
             };
             // Without the file, nothing says whether the other topics are this directory's.
             let lacks_owned = options.prune && wanted.owned.is_none();
+            let users = current.flow.users_by_topic();
+            let user_of = |topic: &str| {
+                let user = users.get(topic)?.first()?;
+                Some(format!("{} {}", user.kind, user.name))
+            };
+            let is_declared_pipe =
+                |name: &str| wanted.pipes.as_ref().is_some_and(|pipes| pipes.contains_key(name));
             for topic in current.others.iter().filter(is_own) {
                 if !lacks_owned && !goes(Kind::Topic, topic.as_str())? {
                     let mut writers = current.flow.inputs_of(("topic", topic.as_str()));
-                    if !writers.any(|it| wanted.names(Kind::Pipe).contains(&it.name.as_str())) {
+                    if !writers.any(|it| is_declared_pipe(&it.name)) {
                         self.left.push(format!("topic {topic}"));
                     }
-                } else if let Some(user) = current
-                    .flow
-                    .user_of(topic.as_str())
-                    .or_else(|| current.hidden_user_of(topic.as_str()))
+                } else if let Some(user) =
+                    user_of(topic.as_str()).or_else(|| current.hidden_user_of(topic.as_str()))
                 {
                     self.notes
                         .push(format!("topic {topic} is not declared, and is kept for {user}"));
@@ -579,18 +586,33 @@ impl Plan {
     }
 }
 
-/// Fails if the resource `existing`, which is about to be pruned, appears to be declared by a file
-/// with a slightly misspelled name.
-fn check_not_misnamed(wanted: &DesiredState, kind: Kind, existing: &str) -> Result<(), Failure> {
-    let Some(declared) = wanted.names(kind).into_iter().find(|name| is_misnamed(name, existing))
-    else {
-        return Ok(());
-    };
-    let kind = kind.name();
-    Err(Failure::failed(format!(
-        "nothing was changed: --prune would delete {kind} {existing}, but a file declares {declared}"
-    ))
-    .with_hint(format!("correct the file's name, or delete {kind} {existing} explicitly first")))
+/// The declared names, by their kind and their normalised form.
+struct DeclaredNames<'a>(BTreeMap<(&'static str, String), Vec<&'a str>>);
+
+impl<'a> DeclaredNames<'a> {
+    fn of(wanted: &'a DesiredState) -> Self {
+        let mut names = Self(BTreeMap::new());
+        for kind in Kind::ALL {
+            for name in wanted.names(kind) {
+                names.0.entry((kind.name(), normalised(name))).or_default().push(name);
+            }
+        }
+        names
+    }
+
+    /// Fails if the resource `existing`, which is about to be pruned, appears to be declared by a
+    /// file with a slightly misspelled name.
+    fn check_not_misnamed(&self, kind: Kind, existing: &str) -> Result<(), Failure> {
+        let kind = kind.name();
+        let similar = self.0.get(&(kind, normalised(existing)));
+        let Some(declared) = similar.into_iter().flatten().find(|name| **name != existing) else {
+            return Ok(());
+        };
+        Err(Failure::failed(format!(
+            "nothing was changed: --prune would delete {kind} {existing}, but a file declares {declared}"
+        ))
+        .with_hint(format!("correct the file's name, or delete {kind} {existing} explicitly first")))
+    }
 }
 
 #[cfg(test)]

@@ -232,15 +232,24 @@ impl FlowGraph {
 
     /// The objects that write `topic`, and then those that read it by name.
     pub fn users_of(&self, topic: &str) -> Vec<&FlowNode> {
-        let own = id(("topic", topic));
-        let reads =
-            |node: &&FlowNode| node.inputs.get(&own).is_some_and(|it| *it != Relation::Pattern);
-        self.inputs_of(("topic", topic)).chain(self.nodes.values().filter(reads)).collect()
+        self.users_by_topic().remove(topic).unwrap_or_default()
     }
 
-    /// The first of [`Self::users_of`], such as `pipe web`.
-    pub(crate) fn user_of(&self, topic: &str) -> Option<String> {
-        self.users_of(topic).first().map(|user| format!("{} {}", user.kind, user.name))
+    /// [`Self::users_of`] for every topic that has users.
+    pub(crate) fn users_by_topic(&self) -> BTreeMap<&str, Vec<&FlowNode>> {
+        let mut users: BTreeMap<&str, Vec<&FlowNode>> = BTreeMap::new();
+        for topic in self.nodes.values().filter(|node| node.kind == "topic") {
+            for writer in topic.inputs.keys().filter_map(|id| self.nodes.get(id)) {
+                users.entry(topic.name.as_str()).or_default().push(writer);
+            }
+        }
+        for reader in self.nodes.values() {
+            let named = reader.inputs.iter().filter(|(_, it)| **it != Relation::Pattern);
+            for topic in named.filter_map(|(id, _)| id.strip_prefix("topic:")) {
+                users.entry(topic).or_default().push(reader);
+            }
+        }
+        users
     }
 
     /// The objects to which records flow directly from `node`.
@@ -329,6 +338,8 @@ mod tests {
             "pricing pricing-errors sales revenue app-state revenue"
         );
         assert_eq!(names(graph.users_of("orders")), "pricing recent");
+        assert_eq!(names(graph.users_of("sales")), "pricing revenue");
+        assert!(graph.users_of("unknown").is_empty());
         assert_eq!(graph.notes.len(), 1);
         assert_eq!(graph.unparsed, ["SQL definition broken"]);
     }

@@ -45,8 +45,9 @@ pub(crate) async fn hidden_users(
 
 /// The users of each topic of `request` in `graph`.
 pub(super) fn count(graph: &FlowGraph, request: &CountTopicUsers) -> BTreeMap<String, TopicUsers> {
+    let by_topic = graph.users_by_topic();
     let of_topic = |topic: &String| {
-        let users = graph.users_of(topic);
+        let users = by_topic.get(topic.as_str()).map(Vec::as_slice).unwrap_or_default();
         let pipes = users.iter().filter(|it| it.kind == "pipe").count();
         (topic.clone(), TopicUsers { pipes, views: users.len() - pipes })
     };
