@@ -54,3 +54,22 @@ fn apply_grants_and_revokes_acls_in_batches() {
     assert!(requests <= 2, "{requests}");
     dev.stop();
 }
+
+#[test]
+fn apply_declares_all_pipes_over_the_same_connections() {
+    let dir = tempfile::tempdir().expect("temporary directory");
+    let dev = Dev::start_with(&dir.path().join("data"), &["keld.pipes.enable=false"]);
+    let folder = dir.path().join("cluster");
+    fs::create_dir_all(folder.join("pipes")).expect("created");
+    for name in names() {
+        let settings = format!("edition=5\nfrom={name}\nto={name}-copy\n");
+        fs::write(folder.join(format!("pipes/{name}.properties")), settings).expect("written");
+    }
+
+    let line = format!("apply -f {}", folder.display());
+    let (report, connections) = counted(&dev, "ApiVersions", &line);
+    assert_eq!(report.lines().count(), MANY);
+    assert!(connections < MANY, "{connections}");
+    assert_eq!(ok(&dev, &line, ""), "no changes: the cluster matches the directory\n");
+    dev.stop();
+}

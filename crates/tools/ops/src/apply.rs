@@ -131,14 +131,15 @@ impl ApplyPlan {
             plan(&desired, &cluster.read_state(&desired, options.prune).await?, options)?;
         Box::pin(passwords::add_changed(&cluster.admin, &desired, &mut plan.changes, monitor))
             .await?;
+        let mut declared = Vec::new();
         for batch in batches(&plan.changes) {
             cluster.apply_batch(batch, true, |_, _| {}).await?;
-            if let [Change::Pipes(change)] = batch
-                && let Some(pipe) = change.declared()
-                && let Some(note) = crate::pipes::resume_note(&cluster.admin, &pipe).await
-            {
-                monitor.note(&note);
+            if let [Change::Pipes(change)] = batch {
+                declared.extend(change.declared());
             }
+        }
+        for note in crate::pipes::resume_notes(&cluster.admin, &declared).await {
+            monitor.note(&note);
         }
         Ok(Self { desired, cluster, options, plan, incomplete })
     }

@@ -32,7 +32,7 @@ pub use self::connector_setting_descriptions::{ConnectorForm, connector_forms};
 pub use self::layout_report::{layout_note, parse_notes};
 pub(crate) use self::node_states::overall_state;
 pub(crate) use self::ownerless::{owner_command, ownerless};
-pub use self::progress::{InputPosition, PipeReset, resume_note};
+pub use self::progress::{InputPosition, PipeReset, resume_notes};
 pub(crate) use self::progress::{in_time, lag};
 pub(crate) use self::redrive::redrive_pipes;
 pub use self::redrive::{RedriveOptions, RedrivenPipe};
@@ -100,10 +100,7 @@ pub async fn create(admin: &Admin, pipe: NewPipe) -> Result<Created, Failure> {
     let pipes = Pipes::of(admin);
     let parsed = Pipe::parse(&name, &settings, pipes.kinds()).ok();
 
-    let mut notes = Vec::new();
-    if let Some(pipe) = &parsed {
-        notes.extend(resume_note(admin, pipe).await);
-    }
+    let notes = resume_notes(admin, parsed.as_slice()).await;
     let created = |state: &str| Created {
         done: format!("pipe {name} {state}"),
         hint: None,

@@ -330,11 +330,11 @@ async fn run_locally(terminal: &mut Terminal, env: &Env, run: Run) -> Outcome {
         ));
     }
     terminal.error(format!("running {} locally as {name}; press Ctrl-C to stop", names.join(", ")));
+    for note in pipes::resume_notes(&admin, &local).await {
+        terminal.error(note);
+    }
     let mut sinks = Vec::new();
     for pipe in &local {
-        if let Some(note) = pipes::resume_note(&admin, pipe).await {
-            terminal.error(note);
-        }
         sinks.extend(matches!(pipe.way, PipeDirection::Out { .. }).then(|| pipe.name.clone()));
     }
 

@@ -1,5 +1,6 @@
 //! Reads and changes the pipe definitions in a cluster's `__keld_pipes` topic.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use keld_client::{Admin, ApiError, Client, ClientError};
@@ -12,6 +13,7 @@ use keld_pipes::{
     Change, ChangeError, Classes, ConnectorTypes, Item, LookupTables, Pipe, State, TOPIC,
 };
 use keld_types::ErrorCode;
+use parking_lot::Mutex;
 
 use crate::command_error::Failure;
 
@@ -20,13 +22,16 @@ use crate::command_error::Failure;
 pub struct Pipes {
     env: Env,
     client: Client,
+    /// The store of the last call, so that the next one keeps its connections and reads only the new
+    /// records.
+    idle: Arc<Mutex<Option<PipeStore>>>,
 }
 
 impl Pipes {
     /// Creates a handle to the pipes (built-in connectors) of the cluster that `client` connects
     /// to. Sends no request.
     pub fn open(env: &Env, client: Client) -> Self {
-        Self { env: env.clone(), client }
+        Self { env: env.clone(), client, idle: Arc::default() }
     }
 
     /// Creates a handle to the pipes (built-in connectors) of the cluster that `admin` connects to.
@@ -41,9 +46,10 @@ impl Pipes {
 
     /// Reads the definitions and the status of the cluster's pipes (built-in connectors).
     pub async fn state(&self) -> Result<State, ClientError> {
-        let mut store = PipeStore::new(&self.client);
+        let mut store = self.take_store();
         store.catch_up(Duration::ZERO).await?;
         let mut state = store.state().clone();
+        *self.idle.lock() = Some(store);
         // A stored status may contain the password of a URL.
         for ((name, _), status) in state.statuses.iter_mut().filter(|it| !it.1.reason.is_empty()) {
             let parsed = state.pipes.get(name).map(|it| it.parse(name, KINDS));
@@ -57,7 +63,11 @@ impl Pipes {
     /// Applies a change to the definitions of the cluster's pipes (built-in connectors). Returns
     /// `false` if it had no effect.
     pub async fn change(&self, change: Change) -> Result<bool, Failure> {
-        PipeStore::new(&self.client).change(&change, KINDS).await.map_err(|error| match error {
+        let mut store = self.take_store();
+        let changed = store.change(&change, KINDS).await;
+        *self.idle.lock() = Some(store);
+
+        changed.map_err(|error| match error {
             // A write to the topic has a message only if the broker has checked the owner. An ACL on
             // the topic would not help then.
             StoreError::Client(ClientError::Api {
@@ -121,5 +131,10 @@ impl Pipes {
         end.await;
         worker.stop(&context).await;
         worker.state(&context)
+    }
+
+    fn take_store(&self) -> PipeStore {
+        let idle = self.idle.lock().take();
+        idle.unwrap_or_else(|| PipeStore::new(&self.client))
     }
 }

@@ -139,11 +139,27 @@ async fn file_positions(admin: &Admin, name: &str) -> Result<Vec<InputPosition>,
     Ok(positions.collect())
 }
 
-/// Says where `pipe` resumes, if a pipe of its name has read some of its input already.
-pub fn resume_note<'a>(admin: &'a Admin, pipe: &'a Pipe) -> BoxFuture<'a, Option<String>> {
+/// Says where each of `pipes` resumes, if a pipe of its name has read some of its input already.
+pub fn resume_notes<'a>(admin: &'a Admin, pipes: &'a [Pipe]) -> BoxFuture<'a, Vec<String>> {
+    Box::pin(async move {
+        let mut notes = Vec::new();
+        if !pipes.is_empty() {
+            let state = in_time(admin, Pipes::of(admin).state()).await.unwrap_or_default();
+            for pipe in pipes {
+                notes.extend(resume_note(admin, &state, pipe).await);
+            }
+        }
+        notes
+    })
+}
+
+fn resume_note<'a>(
+    admin: &'a Admin,
+    state: &'a State,
+    pipe: &'a Pipe,
+) -> BoxFuture<'a, Option<String>> {
     Box::pin(async move {
         let name = &pipe.name;
-        let state = in_time(admin, Pipes::of(admin).state()).await.unwrap_or_default();
         let is_sink = matches!(pipe.way, PipeDirection::Out { .. });
         if is_sink && state.progress_of(name).has_other_target(&pipe.settings) {
             return Some(format!(
