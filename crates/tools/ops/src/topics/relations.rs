@@ -179,9 +179,12 @@ impl Relations {
         holders.filter(|it| !it.is_live).map(|it| it.name.clone()).collect()
     }
 
-    pub(super) fn takes_dead_letters(&self, name: &str) -> bool {
-        let mut topics = self.topics.iter().filter(|it| it.is_live && it.name == name);
-        topics.any(|it| it.configs.get(TAKES_DEAD_LETTERS).is_some_and(|value| value == "true"))
+    /// The names of the live topics that take the dead letters of share groups.
+    pub(super) fn dead_letter_topics(&self) -> impl Iterator<Item = &str> {
+        let topics = self.topics.iter().filter(|it| {
+            it.is_live && it.configs.get(TAKES_DEAD_LETTERS).is_some_and(|value| value == "true")
+        });
+        topics.map(|it| it.name.as_str())
     }
 
     /// Whether a topic called `name` can have got its records from the topic `id`.
@@ -522,5 +525,14 @@ mod tests {
                 "{scope:?}"
             );
         }
+    }
+
+    #[test]
+    fn only_live_topics_with_the_option_take_dead_letters() {
+        let mut relations = Relations::default();
+        for (name, value) in [("letters", "true"), ("orders", "false"), ("old-letters", "true")] {
+            relations.create(name, None, &[(TAKES_DEAD_LETTERS, value)]);
+        }
+        assert_eq!(Vec::from_iter(relations.dead_letter_topics()), ["letters"]);
     }
 }

@@ -161,14 +161,20 @@ impl<'a> Walk<'a> {
 
     /// Queues the dead-letter topics to which the flow does not lead.
     fn queue_guesses(&mut self, source: &Source, path: &[String]) {
-        for topic in Arc::clone(&self.live_topics).iter() {
+        let of_pipes = self.routes.iter().map(|it| it.pipe.errors.as_str());
+        let declared: BTreeSet<&str> =
+            of_pipes.chain(self.relations.dead_letter_topics()).collect();
+        let has_letters = |topic: &&String| {
+            topic.ends_with("-errors")
+                || topic.starts_with("dlq.")
+                || declared.contains(topic.as_str())
+        };
+        let topics: Vec<String> = self.live_topics.iter().filter(has_letters).cloned().collect();
+
+        for topic in &topics {
             let is_known = path.contains(topic)
                 || self.queue.iter().any(|it| it.topic == *topic && it.reason != Reason::Name);
-            let has_letters = topic.ends_with("-errors")
-                || topic.starts_with("dlq.")
-                || self.routes.iter().any(|it| it.pipe.errors == *topic)
-                || self.relations.takes_dead_letters(topic);
-            if !is_known && has_letters {
+            if !is_known {
                 self.queue.push_back(Visit {
                     topic: topic.clone(),
                     role: "which has dead letters".to_owned(),
