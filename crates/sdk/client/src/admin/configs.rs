@@ -15,7 +15,7 @@ use keld_wire::messages::{
 use keld_wire::{Message, Str};
 use std::collections::BTreeMap;
 
-/// The maximum number of resources per DescribeConfigs request in `describe_config`.
+/// The maximum number of resources per DescribeConfigs request in `describe_named_configs`.
 const DESCRIBE_RESOURCES_MAX: usize = 1_000;
 
 /// A resource that has configs, such as a topic or a broker.
@@ -200,14 +200,28 @@ impl Admin {
         resources: &[ConfigResource],
         name: &str,
     ) -> Result<BTreeMap<ConfigResource, ConfigEntry>, ClientError> {
-        self.describe_config_boxed(resources, name).await
+        let described = self.describe_named_configs(resources, &[name]).await?.into_iter();
+        Ok(described
+            .filter_map(|(resource, entries)| Some((resource, entries.into_iter().next()?)))
+            .collect())
     }
 
-    fn describe_config_boxed<'a>(
+    /// Returns the configs `names` of each resource. Resources that fail or lack them all are
+    /// omitted. If `names` is empty, brokers return all configs.
+    pub async fn describe_named_configs(
+        &self,
+        resources: &[ConfigResource],
+        names: &[&str],
+    ) -> Result<BTreeMap<ConfigResource, Vec<ConfigEntry>>, ClientError> {
+        let keys: Vec<Str> = names.iter().map(|name| Str::from(*name)).collect();
+        self.describe_named_configs_boxed(resources, keys).await
+    }
+
+    fn describe_named_configs_boxed<'a>(
         &'a self,
         resources: &'a [ConfigResource],
-        name: &'a str,
-    ) -> BoxFuture<'a, Result<BTreeMap<ConfigResource, ConfigEntry>, ClientError>> {
+        keys: Vec<Str>,
+    ) -> BoxFuture<'a, Result<BTreeMap<ConfigResource, Vec<ConfigEntry>>, ClientError>> {
         Box::pin(async move {
             let mut described = BTreeMap::new();
             for (broker, resources) in by_broker(resources.iter()) {
@@ -218,7 +232,7 @@ impl Admin {
                             .map(|resource| DescribeConfigsResource {
                                 resource_type: resource.resource_type.id(),
                                 resource_name: Str::from(&resource.name),
-                                configuration_keys: Some(vec![Str::from(name)]),
+                                configuration_keys: Some(keys.clone()),
                                 ..DescribeConfigsResource::default()
                             })
                             .collect(),
@@ -231,8 +245,10 @@ impl Admin {
                             result.resource_name.as_str(),
                         );
                         // A resource that was deleted in the meantime has no configs.
-                        if let Some(config) = result.configs.first() {
-                            described.insert(resource, entry(config));
+                        if !result.configs.is_empty() {
+                            let entries: Vec<ConfigEntry> =
+                                result.configs.iter().map(entry).collect();
+                            described.insert(resource, entries);
                         }
                     }
                 }

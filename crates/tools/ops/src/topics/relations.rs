@@ -114,11 +114,10 @@ async fn live_topics(admin: &Admin, options: &[&str]) -> Result<Vec<KnownTopic>,
     }
 
     let resources: Vec<ConfigResource> = topics.keys().cloned().collect();
-    for option in options {
-        for (resource, entry) in admin.describe_config(&resources, option).await? {
-            if let Some((topic, value)) = topics.get_mut(&resource).zip(entry.value) {
-                topic.configs.insert(entry.name, value);
-            }
+    for (resource, entries) in admin.describe_named_configs(&resources, options).await? {
+        if let Some(topic) = topics.get_mut(&resource) {
+            topic.configs =
+                entries.into_iter().filter_map(|it| Some((it.name, it.value?))).collect();
         }
     }
     Ok(topics.into_values().collect())
