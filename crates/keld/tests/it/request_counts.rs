@@ -73,3 +73,20 @@ fn apply_declares_all_pipes_over_the_same_connections() {
     assert_eq!(ok(&dev, &line, ""), "no changes: the cluster matches the directory\n");
     dev.stop();
 }
+
+#[test]
+fn a_save_and_a_copy_read_all_partitions_over_a_few_connections() {
+    let dir = tempfile::tempdir().expect("temporary directory");
+    let dev = Dev::start(&dir.path().join("data"));
+    ok(&dev, &format!("topic create wide -p {MANY}"), "");
+    let records: Vec<String> = (0..10 * MANY).map(|key| format!("{key}:value\n")).collect();
+    ok(&dev, "produce wide -K :", &records.concat());
+
+    let save = format!("topic save wide {}", dir.path().join("wide.bak").display());
+    for line in [save.as_str(), "topic copy wide copy"] {
+        let (_, connections) = counted(&dev, "ApiVersions", line);
+        assert!(connections < MANY / 2, "{line}: {connections}");
+    }
+    assert_eq!(ok(&dev, "consume copy -o beginning -e", "").lines().count(), records.len());
+    dev.stop();
+}

@@ -28,6 +28,7 @@ mod node_requests;
 mod node_settings;
 pub mod open_transactions;
 pub mod partial_results;
+mod partition_readers;
 pub mod partitioners;
 pub mod pipes;
 mod polling;

@@ -30,6 +30,7 @@ use crate::command_error::{Failure, Outcome};
 use crate::gaps::Gaps;
 use crate::open_transactions::OpenTransactions;
 use crate::partial_results::check_complete_read;
+use crate::partition_readers::PartitionReaders;
 use crate::progress_reporter::{Monitor, PhaseProgress};
 use crate::remote_waits::{Positions, RemoteWaits};
 use crate::shutdown_signal::Stop;
@@ -299,10 +300,12 @@ impl Copying<'_> {
         drop(self.env.spawn.blocking("write the file", Box::new(work)));
         let (admin, done) = (self.admin, &*self.done);
         let fetching = &Fetching::default();
+        let readers = &PartitionReaders::new(admin.client());
         let mut waits = RemoteWaits::new(admin);
         let reads = stream::iter(wanted).map(|wanted| {
             let partition = wanted.partition.clone();
-            read(admin, wanted, frames.clone(), done, fetching).map(|outcome| (partition, outcome))
+            read(readers, wanted, frames.clone(), done, fetching)
+                .map(|outcome| (partition, outcome))
         });
         let mut reads = reads.buffer_unordered(READERS_MAX);
         let mut is_stopped = false;
@@ -362,7 +365,7 @@ impl Copying<'_> {
 /// Fetches an offset range of a partition and queues its batches for the thread that writes the
 /// archive file. The next fetch overlaps with the queueing. Stops early if that thread has exited.
 async fn read(
-    admin: &Admin,
+    readers: &PartitionReaders,
     wanted: MissingRange,
     frames: mpsc::Sender<Frame>,
     done: &(AtomicU64, AtomicU64),
@@ -371,15 +374,15 @@ async fn read(
     if wanted.from >= wanted.to {
         return Ok(());
     }
-    let log = SharedLog::new(admin.client(), wanted.partition.clone());
+    let reader = readers.open(&wanted.partition);
     let partition = wanted.partition.partition.get();
     let mut at = wanted.from;
-    let mut read = fetching.fetch(&log, &wanted.partition, Offset::new(at)).await?;
+    let mut read = fetching.fetch(&reader.log, &wanted.partition, Offset::new(at)).await?;
     loop {
         let next = read.next.get();
         let ahead = async {
             match next < wanted.to && next > at {
-                true => fetching.fetch(&log, &wanted.partition, read.next).await.map(Some),
+                true => fetching.fetch(&reader.log, &wanted.partition, read.next).await.map(Some),
                 false => Ok(None),
             }
         };

@@ -18,6 +18,7 @@ use serde::Serialize;
 use super::read_link_state;
 use crate::command_error::Failure;
 use crate::node_requests;
+use crate::partition_readers::PartitionReaders;
 use crate::shared_arguments::{java_client_config, other_cluster_admin};
 use crate::text_formatting::plural;
 
@@ -126,6 +127,7 @@ pub async fn verify(own: &Admin, verify: &VerifyRequest) -> Result<Verification,
             pairs.push((there.clone(), name.clone(), partition.index, is_compacted));
         }
     }
+    let readers = &[PartitionReaders::new(source.client()), PartitionReaders::new(own.client())];
     let compare =
         |(there, here, index, is_compacted): (TopicName, TopicName, PartitionIndex, bool)| {
             let (source, own) = (source.clone(), own.clone());
@@ -137,7 +139,7 @@ pub async fn verify(own: &Admin, verify: &VerifyRequest) -> Result<Verification,
                     here: TopicPartition::new(here, index),
                     is_compacted,
                 };
-                pair.compare().await
+                pair.compare(readers).await
             }
         };
     let mut partitions: Vec<PartitionComparison> =
@@ -218,11 +220,12 @@ struct Pair {
 
 impl Pair {
     /// Compares the records at the offsets that both the mirror and its source have.
-    async fn compare(self) -> Result<PartitionComparison, Failure> {
-        let logs = [
-            SharedLog::new(self.source.client(), self.there.clone()),
-            SharedLog::new(self.own.client(), self.here.clone()),
-        ];
+    async fn compare(
+        self,
+        readers: &[PartitionReaders; 2],
+    ) -> Result<PartitionComparison, Failure> {
+        let lent = [readers[0].open(&self.there), readers[1].open(&self.here)];
+        let logs = [lent[0].log.clone(), lent[1].log.clone()];
         // The mirror is asked first, so that it cannot seem to be ahead of the source.
         let (own_start, own_end) = (logs[1].start().await?, logs[1].end().await?);
         let (source_start, source_end) = (logs[0].start().await?, logs[0].end().await?);

@@ -8,7 +8,6 @@ use std::ops::Range;
 
 use keld_client::{
     Admin, ConfigOperation, ConfigResource, ConfigResourceType, GroupOffset, NewTopic, OffsetSpec,
-    SharedLog,
 };
 use keld_links::Lineage;
 use keld_record::{BatchBuilder, Compression, RecordBatch};
@@ -25,6 +24,7 @@ use crate::command_error::{Failure, Outcome};
 use crate::decoded_batches::fetch_retained;
 use crate::denials::{self, Denials};
 use crate::kafka_error_messages::kafka_message;
+use crate::partition_readers::PartitionReaders;
 use crate::progress_reporter::{Monitor, PhaseProgress};
 use crate::shared_reports::Done;
 use crate::start_positions::offsets;
@@ -234,15 +234,16 @@ impl SourceTopic {
         monitor.start_phase();
         let total: u64 = self.ranges.values().map(|range| range.end.abs_diff(range.start)).sum();
 
+        let readers = PartitionReaders::new(admin.client());
         let mut moved = BTreeMap::new();
         let mut done = 0;
         for (partition, range) in &self.ranges {
-            let log = SharedLog::new(admin.client(), partition.clone());
+            let reader = readers.open(partition);
             let offsets = committed.values().filter_map(|offsets| offsets.get(partition));
             let mut offsets = OffsetTranslator::new(offsets.map(|offset| offset.offset.get()));
             let mut at = range.start;
             while at < range.end {
-                let read = fetch_retained(admin, &log, partition, Offset::new(at)).await?;
+                let read = fetch_retained(admin, &reader.log, partition, Offset::new(at)).await?;
                 if read.next.get() <= at {
                     return Err(Failure::failed(format!(
                         "{partition} returned no records at offset {at}"
