@@ -103,7 +103,7 @@ pub async fn verify(own: &Admin, verify: &VerifyRequest) -> Result<Verification,
     }
 
     let mut incomplete = Vec::new();
-    for name in named.iter().filter(|name| !names.contains(name)) {
+    for name in named.iter().filter(|name| mirrors.get(*name) != Some(&verify.link)) {
         incomplete.push(format!("{name} is not a mirror of link {}", verify.link));
     }
     if named.is_empty() {
@@ -112,10 +112,18 @@ pub async fn verify(own: &Admin, verify: &VerifyRequest) -> Result<Verification,
         incomplete.extend(missing.map(|(name, problem)| format!("{name}: {}", problem.message)));
     }
 
+    let source_name =
+        |name: &TopicName| keld_links::source_name(name, &prefix).unwrap_or_else(|| name.clone());
+    let described = own.describe_topics(&names).await?;
+    let compacted = compacted(own, &names).await?;
+    // One request fills the cache for the lookups below.
+    let source_names: Vec<TopicName> = names.iter().map(source_name).collect();
+    source.client().refresh_topics(source_names, false).await?;
+
     let mut pairs = Vec::new();
-    for (name, topic) in own.describe_topics(&names).await? {
-        let is_compacted = is_compacted(own, &name).await?;
-        let there = keld_links::source_name(&name, &prefix).unwrap_or_else(|| name.clone());
+    for (name, topic) in described {
+        let is_compacted = compacted.contains(name.as_str());
+        let there = source_name(&name);
         let partitions = topic?.partitions;
         let at_source = source.client().topic(&there, false).await?.partitions.len();
         if at_source != partitions.len() {
@@ -164,11 +172,12 @@ pub async fn verify(own: &Admin, verify: &VerifyRequest) -> Result<Verification,
     Ok(Verification { warnings: warnings.collect(), partitions, failure })
 }
 
-async fn is_compacted(admin: &Admin, name: &TopicName) -> Result<bool, Failure> {
-    let topic = read_link_state::topic_resource(name.as_str());
-    let policy = admin.describe_config(&[topic], "cleanup.policy").await?;
-    let value = policy.into_values().next().and_then(|entry| entry.value);
-    Ok(value.is_some_and(|policy| policy.contains("compact")))
+async fn compacted(admin: &Admin, names: &[TopicName]) -> Result<BTreeSet<String>, Failure> {
+    let topics: Vec<_> =
+        names.iter().map(|it| read_link_state::topic_resource(it.as_str())).collect();
+    let mut policies = admin.describe_config(&topics, "cleanup.policy").await?;
+    policies.retain(|_, entry| entry.value.as_ref().is_some_and(|it| it.contains("compact")));
+    Ok(policies.into_keys().map(|topic| topic.name).collect())
 }
 
 /// One of the two logs that a mirror verification compares: either the source partition or its
