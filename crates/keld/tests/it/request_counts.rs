@@ -90,3 +90,21 @@ fn a_save_and_a_copy_read_all_partitions_over_a_few_connections() {
     assert_eq!(ok(&dev, "consume copy -o beginning -e", "").lines().count(), records.len());
     dev.stop();
 }
+
+#[test]
+fn the_readers_of_a_wide_topic_exclude_the_offsets_of_other_topics() {
+    let dir = tempfile::tempdir().expect("temporary directory");
+    let dev = Dev::start(dir.path());
+    ok(&dev, &format!("topic create wide -p {MANY}"), "");
+    ok(&dev, "topic create other -p 2", "");
+    ok(&dev, "group reset both wide --partition 7 --to earliest --execute", "");
+    ok(&dev, "group reset both other --to earliest --execute", "");
+    ok(&dev, "group reset elsewhere other --to earliest --execute", "");
+
+    let readers = ok(&dev, "topic readers wide -o json", "");
+    let readers: Vec<serde_json::Value> = serde_json::from_str(&readers).expect("JSON");
+    assert_eq!(readers.len(), 1);
+    assert_eq!(readers[0]["group"], "both");
+    assert_eq!(readers[0]["partitions"], 1);
+    dev.stop();
+}

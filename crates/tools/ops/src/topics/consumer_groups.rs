@@ -26,6 +26,10 @@ const CONCURRENT_GROUPS_MAX: usize = 16;
 const GROUPS_MAX: usize = 1_000;
 const BATCHED_VERSION: i16 = 9;
 
+/// The most partitions that an `OffsetFetch` request names for each group. The response has an entry
+/// for each of them, so for a wider topic it is cheaper to ask for the offsets that the groups have.
+const NAMED_PARTITIONS_MAX: usize = 100;
+
 /// A group's consumption of one topic.
 #[derive(Clone, Debug, Serialize)]
 pub struct TopicReader {
@@ -229,16 +233,18 @@ async fn fetch_offsets(
     // Includes the partitions without a leader, whose lag is unknown.
     let metadata = client.metadata();
     let count = metadata.topics.get(topic).map_or(0, |it| it.partitions.len());
-    let indexes: Vec<i32> = (0..).take(count).collect();
+    let named = OffsetFetchRequestTopics {
+        name: topic.as_str().into(),
+        partition_indexes: (0..).take(count).collect(),
+        ..OffsetFetchRequestTopics::default()
+    };
+    // A pending offset without a committed one is reported only for a named partition.
+    let topics = (require_stable || count <= NAMED_PARTITIONS_MAX).then(|| vec![named]);
 
     for groups in groups.chunks(GROUPS_MAX) {
         let wanted = groups.iter().map(|group| OffsetFetchRequestGroup {
             group_id: group.group.as_str().into(),
-            topics: Some(vec![OffsetFetchRequestTopics {
-                name: topic.as_str().into(),
-                partition_indexes: indexes.clone(),
-                ..OffsetFetchRequestTopics::default()
-            }]),
+            topics: topics.clone(),
             ..OffsetFetchRequestGroup::default()
         });
         let request = OffsetFetchRequest {
@@ -247,8 +253,12 @@ async fn fetch_offsets(
             ..OffsetFetchRequest::default()
         };
         let answers = client.call_every_broker(request, BATCHED_VERSION, |_, _| Ok(())).await?;
-        let groups = answers.into_values().flat_map(|answer| answer.groups);
-        found.extend(groups.filter(|group| !group.topics.is_empty()));
+        for mut group in answers.into_values().flat_map(|answer| answer.groups) {
+            group.topics.retain(|it| it.name.as_str() == topic.as_str());
+            if !group.topics.is_empty() {
+                found.push(group);
+            }
+        }
     }
     Ok(found)
 }
