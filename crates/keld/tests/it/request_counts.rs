@@ -108,3 +108,25 @@ fn the_readers_of_a_wide_topic_exclude_the_offsets_of_other_topics() {
     assert_eq!(readers[0]["partitions"], 1);
     dev.stop();
 }
+
+#[test]
+fn groups_that_are_described_together_are_printed_in_order_with_their_own_offsets() {
+    let dir = tempfile::tempdir().expect("temporary directory");
+    let dev = Dev::start(dir.path());
+    ok(&dev, "topic create orders -p 1", "");
+    ok(&dev, "produce orders", "1\n2\n");
+    let script = format!("kafka-consumer-groups --bootstrap-server {}", dev.address);
+    let reset = format!("{script} --reset-offsets --topic orders --execute");
+    ok(&dev, &format!("{reset} --to-earliest --group {}", names().join(" --group ")), "");
+    ok(&dev, &format!("{reset} --to-latest --group n100"), "");
+
+    let tables = ok(&dev, &format!("{script} --describe --all-groups"), "");
+    let rows = tables.lines().filter(|line| line.starts_with('n'));
+    let rows = rows.map(|row| Vec::from_iter(row.split_whitespace().take(6)).join(" "));
+    let expected = names().into_iter().map(|name| match name.as_str() {
+        "n100" => format!("{name} orders 0 2 2 0"),
+        _ => format!("{name} orders 0 0 2 2"),
+    });
+    assert_eq!(Vec::from_iter(rows), Vec::from_iter(expected));
+    dev.stop();
+}

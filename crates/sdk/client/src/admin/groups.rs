@@ -3,7 +3,7 @@
 use super::{Admin, ApiResult, by_topic, check, text};
 use crate::error::{ApiError, ClientError};
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join_all};
 use keld_types::{
     BrokerId, ErrorCode, GroupId, LeaderEpoch, Offset, PartitionIndex, TopicName, TopicPartition,
 };
@@ -104,6 +104,9 @@ impl GroupOffset {
 /// The last version of OffsetFetch and OffsetCommit that names topics; later ones use ids.
 pub(crate) const OFFSETS_BY_NAME_VERSION: i16 = 9;
 
+/// The number of groups that one call describes at once.
+const CONCURRENT_GROUPS_MAX: usize = 64;
+
 impl Admin {
     /// Lists the groups on all brokers, filtered by state and type. An empty filter matches all.
     pub async fn list_groups(
@@ -151,14 +154,29 @@ impl Admin {
         groups: &[GroupId],
     ) -> Result<BTreeMap<GroupId, ApiResult<GroupDescription>>, ClientError> {
         let mut described = BTreeMap::new();
-        for group in groups {
-            let description = match self.describe_consumer_group(group).await? {
-                Some(description) => description,
-                None => self.describe_classic_group(group).await?,
-            };
-            described.insert(group.clone(), description);
+        for some in groups.chunks(CONCURRENT_GROUPS_MAX) {
+            let mut calls = Vec::new();
+            for group in some {
+                calls.push(self.describe_group(group));
+            }
+            let descriptions = join_all(calls).await;
+            for (group, description) in some.iter().zip(descriptions) {
+                described.insert(group.clone(), description?);
+            }
         }
         Ok(described)
+    }
+
+    fn describe_group<'a>(
+        &'a self,
+        group: &'a GroupId,
+    ) -> BoxFuture<'a, Result<ApiResult<GroupDescription>, ClientError>> {
+        Box::pin(async move {
+            match self.describe_consumer_group(group).await? {
+                Some(description) => Ok(description),
+                None => self.describe_classic_group(group).await,
+            }
+        })
     }
 
     /// Describes a group that uses the KIP-848 consumer protocol. Returns `None` for other groups,

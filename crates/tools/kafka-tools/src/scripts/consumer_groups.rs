@@ -4,6 +4,7 @@ mod tables;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use futures_util::future::join_all;
 use keld_client::{Admin, GroupDescription, GroupListing, GroupMember, GroupOffset, OffsetSpec};
 use keld_env::Env;
 use keld_types::{ErrorCode, GroupId, IsolationLevel, TopicPartition};
@@ -40,6 +41,39 @@ pub(super) const SPECS: &[OptionSpec] = &with::<6, { all(6) }>([
 
 const ACTIONS: [&str; 6] =
     ["list", "describe", "delete", "reset-offsets", "delete-offsets", "validate-regex"];
+
+/// The number of groups whose offsets `--describe` reads at once.
+const CONCURRENT_GROUPS_MAX: usize = 64;
+
+/// A group's committed offsets, and the end offsets of their partitions and of the assigned ones.
+struct Positions {
+    committed: BTreeMap<TopicPartition, GroupOffset>,
+    ends: BTreeMap<TopicPartition, i64>,
+}
+
+impl Positions {
+    async fn read(admin: &Admin, description: &GroupDescription) -> Result<Self, Failure> {
+        let mut committed = BTreeMap::new();
+        for (partition, result) in admin.list_group_offsets(&description.group, None).await? {
+            committed.extend(result.ok().map(|offset| (partition, offset)));
+        }
+
+        let wanted: BTreeMap<TopicPartition, OffsetSpec> = description
+            .members
+            .iter()
+            .flat_map(|member| &member.assignment)
+            .chain(committed.keys())
+            .map(|partition| (partition.clone(), OffsetSpec::Latest))
+            .collect();
+        let mut ends = BTreeMap::new();
+        for (partition, result) in
+            admin.list_offsets(&wanted, IsolationLevel::ReadUncommitted).await?
+        {
+            ends.extend(result.ok().map(|end| (partition, end.offset.get())));
+        }
+        Ok(Self { committed, ends })
+    }
+}
 
 pub(super) async fn run(terminal: &mut Terminal, env: &Env, options: &Options) -> Outcome {
     check(terminal, options)?;
@@ -236,18 +270,28 @@ impl Command<'_> {
             described.insert(group, description);
         }
         let verbose = self.options.has("verbose");
-        for description in described.values() {
-            if self.options.has("members") {
-                self.members(description, verbose);
-            } else if self.options.has("state") {
-                self.state(description, verbose);
-            } else {
-                self.offsets(description, verbose).await?;
+        if self.options.has("members") {
+            described.values().for_each(|description| self.members(description, verbose));
+            return Ok(());
+        }
+        if self.options.has("state") {
+            described.values().for_each(|description| self.state(description, verbose));
+            return Ok(());
+        }
+
+        let admin = self.admin;
+        let descriptions: Vec<&GroupDescription> = described.values().collect();
+        for some in descriptions.chunks(CONCURRENT_GROUPS_MAX) {
+            let mut reads = Vec::new();
+            for description in some {
+                reads.push(Box::pin(Positions::read(admin, description)));
+            }
+            let results = join_all(reads).await;
+            for (description, positions) in some.iter().zip(results) {
+                self.offsets(description, &positions?, verbose);
             }
         }
-        if !self.options.has("members") && !self.options.has("state") {
-            hidden_topics::warn_about_offsets(self.terminal, self.admin).await?;
-        }
+        hidden_topics::warn_about_offsets(self.terminal, self.admin).await?;
         Ok(())
     }
 
@@ -270,15 +314,9 @@ impl Command<'_> {
         description.state != "Dead" && rows > 0
     }
 
-    async fn offsets(&mut self, description: &GroupDescription, verbose: bool) -> Outcome {
+    fn offsets(&mut self, description: &GroupDescription, positions: &Positions, verbose: bool) {
         let group = &description.group;
-        let committed: BTreeMap<TopicPartition, GroupOffset> = self
-            .admin
-            .list_group_offsets(group, None)
-            .await?
-            .into_iter()
-            .filter_map(|(partition, result)| Some((partition, result.ok()?)))
-            .collect();
+        let Positions { committed, ends } = positions;
         let mut assigned: BTreeSet<&TopicPartition> = BTreeSet::new();
         let mut members: Vec<&GroupMember> =
             description.members.iter().filter(|member| !member.assignment.is_empty()).collect();
@@ -298,18 +336,14 @@ impl Command<'_> {
                 .filter(|partition| !assigned.contains(partition))
                 .map(|partition| (partition, [MISSING; 3])),
         );
-        let wanted = rows.iter().map(|(partition, _)| ((*partition).clone(), OffsetSpec::Latest));
-        let ends =
-            self.admin.list_offsets(&wanted.collect(), IsolationLevel::ReadUncommitted).await?;
         if !self.warn_about_state(description, rows.len()) {
-            return Ok(());
+            return;
         }
         let mut lines = vec![OffsetRow::header()];
         for (partition, [consumer, host, client]) in rows {
             let own = committed.get(partition);
-            let end = ends.get(partition).and_then(|result| result.as_ref().ok());
             let current = own.map(|own| own.offset.get());
-            let end = end.map(|end| end.offset.get());
+            let end = ends.get(partition).copied();
             let lag = current
                 .filter(|current| *current != -1)
                 .and_then(|current| end.map(|end| end.saturating_sub(current)));
@@ -327,7 +361,6 @@ impl Command<'_> {
             });
         }
         self.terminal.print(offset_table(&lines, verbose));
-        Ok(())
     }
 
     fn members(&mut self, description: &GroupDescription, verbose: bool) {
