@@ -130,3 +130,25 @@ fn groups_that_are_described_together_are_printed_in_order_with_their_own_offset
     assert_eq!(Vec::from_iter(rows), Vec::from_iter(expected));
     dev.stop();
 }
+
+#[test]
+fn the_configs_of_many_topics_share_a_request() {
+    let dir = tempfile::tempdir().expect("temporary directory");
+    let dev = Dev::start(dir.path());
+    let topics = names().join(" ");
+    ok(&dev, &format!("topic create {topics} -p 1"), "");
+    ok(&dev, "topic create own -p 1 -c retention.ms=86400000", "");
+
+    let (report, requests) =
+        counted(&dev, "DescribeConfigs", &format!("topic describe own {topics}"));
+    assert_eq!(report.matches("retention.ms").count(), 1);
+    assert!(report.contains("own: retention.ms=86400000\n"), "{report}");
+    assert!(requests < MANY / 2, "{requests}");
+
+    let line =
+        format!("kafka-configs --bootstrap-server {} --describe --entity-type topics", dev.address);
+    let (report, requests) = counted(&dev, "DescribeConfigs", &line);
+    assert!(report.contains("topic own are:\n  retention.ms=86400000 "), "{report}");
+    assert!(requests < MANY / 2, "{requests}");
+    dev.stop();
+}

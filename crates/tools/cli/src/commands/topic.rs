@@ -422,8 +422,8 @@ async fn describe(
     let partitions = topics::describe(admin, &names).await?;
     print_list(terminal, form, &columns, &partitions);
     if form == OutputFormat::Table {
-        for topic in &names {
-            for (name, value) in topics::overrides(admin, topic).await? {
+        for (topic, overrides) in topics::overrides(admin, &names).await? {
+            for (name, value) in overrides? {
                 terminal.line(format!("{topic}: {name}={}", value.as_deref().unwrap_or("null")));
             }
         }

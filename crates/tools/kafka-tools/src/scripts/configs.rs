@@ -23,6 +23,9 @@ use keld_terminal::stdio::Terminal;
 pub(super) const PURPOSE: &str = "This tool helps to manipulate and describe entity config for a \
     topic, client, user, broker, ip, client-metrics or group";
 
+/// The number of topics or groups per DescribeConfigs request. The response has all their configs.
+const DESCRIBED_ENTITIES_MAX: usize = 200;
+
 pub(super) const SPECS: &[OptionSpec] = &[
     value("bootstrap-server", "host:port", "The broker to connect to."),
     value("bootstrap-controller", "host:port", "The controller to connect to."),
@@ -286,7 +289,13 @@ async fn describe(terminal: &mut Terminal, admin: &Admin, entity: &Entity, all: 
     if entity.kind == "topics" && (entity.name.is_none() || names.is_empty()) {
         hidden_topics::warn(terminal, admin, entity.name.as_deref()).await?;
     }
-    for name in names {
+    // Each broker has its own request, and the output must not wait for one that is down.
+    let batch_size = if entity.kind.starts_with("broker") { 1 } else { DESCRIBED_ENTITIES_MAX };
+    let resources: Vec<ConfigResource> =
+        names.into_iter().map(|name| ConfigResource::new(entity.resource_type(), name)).collect();
+    let mut described = BTreeMap::new();
+    for (index, resource) in resources.iter().enumerate() {
+        let name = &resource.name;
         if name.is_empty() {
             terminal.line(format!("Default configs for {} in the cluster are:", entity.kind));
         } else {
@@ -301,10 +310,11 @@ async fn describe(terminal: &mut Terminal, admin: &Admin, entity: &Entity, all: 
             ConfigResourceType::Group => Some(8),
             ConfigResourceType::BrokerLogger | ConfigResourceType::Unknown(_) => None,
         };
-        let resource = ConfigResource::new(entity.resource_type(), name);
-        let described =
-            admin.describe_configs(std::slice::from_ref(&resource), true, false).await?;
-        for entries in described.into_values() {
+        if !described.contains_key(resource) {
+            let batch = &resources[index..resources.len().min(index + batch_size)];
+            described = admin.describe_configs(batch, true, false).await?;
+        }
+        if let Some(entries) = described.remove(resource) {
             let mut entries = entries.map_err(|error| Failure::failed(kafka_message(&error)))?;
             entries.sort_by(|left, right| left.name.cmp(&right.name));
             for entry in

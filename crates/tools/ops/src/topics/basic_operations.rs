@@ -20,6 +20,9 @@ use crate::text_formatting::plural;
 /// The time within which a new leader reports that it waits for the object store.
 const WAIT_REPORTED_WITHIN: Duration = Duration::from_secs(4);
 
+/// The number of topics per DescribeConfigs request. The response has all their configs.
+const DESCRIBED_TOPICS_MAX: usize = 200;
+
 /// Validates topic names.
 pub fn names(names: &[String]) -> Result<Vec<TopicName>, Failure> {
     names.iter().map(|name| topic_name(name)).collect()
@@ -203,16 +206,27 @@ pub async fn describe(admin: &Admin, topics: &[TopicName]) -> Result<Vec<Partiti
 }
 
 /// A topic's config overrides. The value of a sensitive config is `None`.
+type Overrides = BTreeMap<String, Option<String>>;
+
+/// The config overrides of each of `topics`, by topic name.
 pub async fn overrides(
     admin: &Admin,
-    topic: &TopicName,
-) -> Result<BTreeMap<String, Option<String>>, Failure> {
-    let resource = ConfigResource::new(ConfigResourceType::Topic, topic.as_str());
+    topics: &[TopicName],
+) -> Result<BTreeMap<TopicName, Result<Overrides, Failure>>, Failure> {
     let mut overrides = BTreeMap::new();
-    for entries in admin.describe_configs(&[resource], false, false).await?.into_values() {
-        let entries = entries.map_err(|error| Failure::of_topic(topic, &error))?.into_iter();
-        let own = entries.filter(keld_client::ConfigEntry::is_topic_override);
-        overrides.extend(own.map(|entry| (entry.name, entry.value)));
+    for some in topics.chunks(DESCRIBED_TOPICS_MAX) {
+        let resources: Vec<ConfigResource> = some
+            .iter()
+            .map(|it| ConfigResource::new(ConfigResourceType::Topic, it.as_str()))
+            .collect();
+        for (described, entries) in admin.describe_configs(&resources, false, false).await? {
+            let topic = TopicName::new(described.name);
+            let own = entries.map_err(|error| Failure::of_topic(&topic, &error)).map(|entries| {
+                let own = entries.into_iter().filter(keld_client::ConfigEntry::is_topic_override);
+                own.map(|entry| (entry.name, entry.value)).collect::<Overrides>()
+            });
+            overrides.insert(topic, own);
+        }
     }
     Ok(overrides)
 }
