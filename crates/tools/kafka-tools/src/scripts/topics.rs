@@ -346,30 +346,35 @@ async fn describe(terminal: &mut Terminal, admin: &Admin, options: &Options) -> 
     }
     let resource =
         |topic: &TopicName| ConfigResource::new(ConfigResourceType::Topic, topic.as_str());
-    let resources: Vec<ConfigResource> = topics.iter().map(resource).collect();
-    let mut configs = admin.describe_configs(&resources, false, false).await?;
     let live: BTreeSet<BrokerId> = admin.client().metadata().brokers.keys().copied().collect();
     let report = Report { options, live };
     let by_id = options.get("topic-id").is_some_and(|id| id != "AAAAAAAAAAAAAAAAAAAAAA");
-    for (name, description) in admin.describe_topics(&topics).await? {
-        let mut description =
-            description.map_err(|error| Failure::failed(kafka_message(&error)))?;
-        if by_id {
-            // Kafka describes topics by ID with a request that does not return eligible leader
-            // replicas.
-            for partition in &mut description.partitions {
-                partition.eligible_leader_replicas = None;
-                partition.last_known_eligible = None;
+    for some in topics.chunks(DESCRIBED_TOPICS_MAX) {
+        let resources: Vec<ConfigResource> = some.iter().map(resource).collect();
+        let mut configs = admin.describe_configs(&resources, false, false).await?;
+        for (name, description) in admin.describe_topics(some).await? {
+            let mut description =
+                description.map_err(|error| Failure::failed(kafka_message(&error)))?;
+            if by_id {
+                // Kafka describes topics by ID with a request that does not return eligible leader
+                // replicas.
+                for partition in &mut description.partitions {
+                    partition.eligible_leader_replicas = None;
+                    partition.last_known_eligible = None;
+                }
             }
+            let entries = configs
+                .remove(&resource(&name))
+                .unwrap_or_else(|| Ok(Vec::new()))
+                .map_err(|error| Failure::failed(kafka_message(&error)))?;
+            report.topic(terminal, &description, &entries);
         }
-        let entries = configs
-            .remove(&resource(&name))
-            .unwrap_or_else(|| Ok(Vec::new()))
-            .map_err(|error| Failure::failed(kafka_message(&error)))?;
-        report.topic(terminal, &description, &entries);
     }
     Ok(())
 }
+
+/// The number of topics that `--describe` holds in memory, with all their configs.
+const DESCRIBED_TOPICS_MAX: usize = 200;
 
 /// Filters and prints the output of `--describe`.
 struct Report<'a> {
