@@ -152,3 +152,27 @@ fn the_configs_of_many_topics_share_a_request() {
     assert!(requests < MANY / 2, "{requests}");
     dev.stop();
 }
+
+#[test]
+fn the_verification_of_a_reassignment_describes_its_topics_once() {
+    let dir = tempfile::tempdir().expect("temporary directory");
+    let dev = Dev::start(&dir.path().join("data"));
+    ok(&dev, &format!("topic create wide -p {MANY}"), "");
+    let entry = |topic: &str, index: usize| serde_json::json!({ "topic": topic, "partition": index, "replicas": [1] });
+    let mut partitions: Vec<_> = (0..MANY).map(|index| entry("wide", index)).collect();
+    partitions.push(entry("missing", 0));
+    let file = dir.path().join("plan.json");
+    let plan = serde_json::json!({ "version": 1, "partitions": partitions });
+    fs::write(&file, plan.to_string()).expect("written");
+
+    let script = format!("kafka-reassign-partitions --bootstrap-server {}", dev.address);
+    let line = format!(
+        "{script} --verify --preserve-throttles --reassignment-json-file {}",
+        file.display()
+    );
+    let (report, requests) = counted(&dev, "DescribeTopicPartitions", &line);
+    assert_eq!(report.matches("is completed.").count(), MANY);
+    assert!(report.contains("no active reassignment of partition missing-0"), "{report}");
+    assert!(requests < MANY / 2, "{requests}");
+    dev.stop();
+}

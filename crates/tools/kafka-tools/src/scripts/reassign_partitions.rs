@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use keld_client::{Admin, ApiError, Reassignment};
 use keld_env::Env;
-use keld_types::{BrokerId, ErrorCode, TopicName, TopicPartition};
+use keld_types::{BrokerId, ErrorCode, PartitionIndex, TopicName, TopicPartition};
 use serde_json::{Value, json};
 
 use crate::options::{OptionSpec, Options, flag, value};
@@ -243,7 +243,9 @@ async fn generate(
     }
     let mut proposed = Replicas::new();
     for topic in topics {
-        let of_topic: Vec<_> = present.iter().filter(|(name, _)| name.topic == *topic).collect();
+        let start = TopicPartition::new(topic.clone(), PartitionIndex::new(0));
+        let of_topic: Vec<_> =
+            present.range(start..).take_while(|(name, _)| name.topic == *topic).collect();
         let Some((_, first)) = of_topic.first() else { continue };
         if first.len() > racks.len() {
             return Err(Failure::failed(format!(

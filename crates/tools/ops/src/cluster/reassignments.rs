@@ -155,7 +155,8 @@ fn copied(
     adding: &[BrokerId],
 ) -> (u64, Option<u64>) {
     let of = |id: &BrokerId| sizes.get(&(partition.clone(), *id)).copied().unwrap_or_default();
-    let all = sizes.iter().filter(|((name, _), _)| name == partition).map(|(_, size)| *size);
+    let from = sizes.range((partition.clone(), BrokerId::new(0))..);
+    let all = from.take_while(|((name, _), _)| name == partition).map(|(_, size)| *size);
     let bytes = all.max().unwrap_or_default();
     let wanted = bytes.saturating_mul(adding.len() as u64);
     let there: u64 = adding.iter().map(of).sum();
@@ -173,7 +174,12 @@ mod tests {
         let partition = TopicPartition::new(TopicName::new("t"), PartitionIndex::new(0));
         let id = BrokerId::new;
         let sizes = [(1, 1_000), (3, 250), (4, 1_000)];
-        let sizes = sizes.map(|(broker, size)| ((partition.clone(), id(broker)), size)).into();
+        let mut sizes =
+            BTreeMap::from(sizes.map(|(broker, size)| ((partition.clone(), id(broker)), size)));
+        for other in ["s", "u"] {
+            let other = TopicPartition::new(TopicName::new(other), PartitionIndex::new(0));
+            sizes.insert((other, id(1)), 5_000);
+        }
         assert_eq!(copied(&sizes, &partition, &[id(3)]), (1_000, Some(25)));
         assert_eq!(copied(&sizes, &partition, &[id(3), id(4)]), (1_000, Some(62)));
         assert_eq!(copied(&sizes, &partition, &[]), (1_000, None));

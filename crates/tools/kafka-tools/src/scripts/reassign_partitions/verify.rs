@@ -1,12 +1,12 @@
 //! `--verify`: reports a plan's progress and removes the throttles once it is done.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use keld_client::Admin;
 use keld_types::{BrokerId, TopicName, TopicPartition};
 
+use super::clear_throttles;
 use super::json_files::{Plan, Replica};
-use super::{clear_throttles, replicas};
 use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::shared_arguments::joined;
 use keld_terminal::stdio::Terminal;
@@ -83,17 +83,21 @@ pub(super) async fn verify(
     keep_throttles: bool,
 ) -> Outcome {
     let under_way = admin.list_reassignments(None).await?;
-    let resting: Vec<TopicName> = plan
+    let resting: BTreeSet<TopicName> = plan
         .partitions
         .iter()
         .filter(|(name, _)| !under_way.contains_key(name))
         .map(|(name, _)| name.topic.clone())
         .collect();
+    let resting: Vec<TopicName> = resting.into_iter().collect();
     let mut present = BTreeMap::new();
-    for topic in resting {
-        // A missing topic has no replicas.
-        if let Ok(found) = replicas(admin, &[topic]).await {
-            present.extend(found);
+    // A missing topic has no replicas.
+    for topic in admin.describe_topics(&resting).await.unwrap_or_default().into_values().flatten() {
+        for partition in topic.partitions {
+            present.insert(
+                TopicPartition::new(topic.name.clone(), partition.index),
+                partition.replicas,
+            );
         }
     }
     terminal.line("Status of partition reassignment:");
