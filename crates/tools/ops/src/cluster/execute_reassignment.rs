@@ -27,6 +27,10 @@ const MOVES_PER_BROKER: usize = 5;
 /// The interval between checks of the progress of partition reassignments.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
+/// The interval after a move has started or ended, from which it doubles. Small partitions move
+/// much faster than `POLL_INTERVAL`, and the next moves wait for them.
+const FIRST_POLL_INTERVAL: Duration = Duration::from_millis(20);
+
 /// How long to wait for a broker's metadata to reflect a reassignment that the controller has
 /// completed.
 const METADATA_TIMEOUT: Duration = Duration::from_secs(5);
@@ -126,6 +130,7 @@ impl PlanExecutor<'_> {
         let total = moves.iter().map(Move::bytes_copied).fold(0, u64::saturating_add);
         let mut waiting: VecDeque<&Move> = moves.iter().collect();
         let mut in_flight: Vec<&Move> = Vec::new();
+        let mut interval = FIRST_POLL_INTERVAL;
         loop {
             // A broker ends the throttle after a pause without reassignments.
             if let Some(rate) = self.throttle.filter(|_| standing.can_save())
@@ -135,6 +140,7 @@ impl PlanExecutor<'_> {
             }
             let started = take_startable(&mut waiting, &in_flight);
             if !started.is_empty() {
+                interval = FIRST_POLL_INTERVAL;
                 let rejected = self.begin(&started).await?;
                 in_flight.extend(
                     started.into_iter().filter(|change| !rejected.contains_key(&change.partition)),
@@ -147,6 +153,7 @@ impl PlanExecutor<'_> {
             let (left, done): (Vec<_>, Vec<_>) =
                 in_flight.into_iter().partition(|change| listed.contains_key(&change.partition));
             for change in done {
+                interval = FIRST_POLL_INTERVAL;
                 report.moved += 1;
                 report.bytes = report.bytes.saturating_add(change.bytes_copied());
             }
@@ -162,8 +169,8 @@ impl PlanExecutor<'_> {
                 total,
                 bytes: None,
             });
-            let next = self.env.clock.monotonic() + POLL_INTERVAL;
-            self.env.clock.sleep_until(next).await;
+            self.env.clock.sleep_until(self.env.clock.monotonic() + interval).await;
+            interval = POLL_INTERVAL.min(interval * 2);
         }
         self.settle(moves, &mut report).await?;
         Ok(report)
