@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use keld_catalog::{
-    AclEntry, AdoptionState, Configs, GroupOffsets, NextOffset, Plan, Target, TopicPlan,
+    AclEntry, AdoptionState, Configs, GroupOffsets, Id, NextOffset, Plan, Target, TopicPlan,
 };
 use keld_client::{
     Admin, ConfigOperation, ConfigResource, ConfigResourceType, GroupOffset, NewTopic, OffsetSpec,
@@ -72,10 +72,12 @@ impl Restore<'_> {
         self.commit_transactions().await?;
         Box::pin(self.skip_lost_offsets(monitor)).await?;
         monitor.start_phase();
+        let names: BTreeMap<Id, &String> =
+            self.unfinished().map(|it| (it.source_id, &it.name)).collect();
         for (done, group) in (0..).zip(&self.plan.groups) {
             let (label, total) = ("restoring offsets", self.plan.groups.len() as u64);
             monitor.progress(PhaseProgress { label, done, total, bytes: None });
-            self.commit_offsets(group).await?;
+            self.commit_offsets(group, &names).await?;
         }
         for group in &self.plan.share_groups {
             self.set_start_offsets(group).await?;
@@ -336,8 +338,8 @@ impl Restore<'_> {
         self.wait_for_leaders(monitor).await
     }
 
-    async fn commit_offsets(&self, group: &GroupOffsets) -> Outcome {
-        let names: BTreeMap<_, _> = self.unfinished().map(|it| (it.source_id, &it.name)).collect();
+    /// `names` has the restored topics, by the ID of their source.
+    async fn commit_offsets(&self, group: &GroupOffsets, names: &BTreeMap<Id, &String>) -> Outcome {
         let offsets = group.offsets.iter().filter_map(|it| {
             let topic = TopicName::new(names.get(&it.topic)?.as_str());
             let (offset, metadata) = (Offset::new(it.offset), it.metadata.clone());
