@@ -30,7 +30,7 @@ pub use self::activity::{PipeActivity, StepActivity};
 pub use self::config_store::Pipes;
 pub use self::connector_setting_descriptions::{ConnectorForm, connector_forms};
 pub use self::layout_report::{layout_note, parse_notes};
-pub(crate) use self::node_states::overall_state;
+pub(crate) use self::node_states::{overall_state, statuses};
 pub(crate) use self::ownerless::{owner_command, ownerless};
 pub use self::progress::{InputPosition, PipeReset, resume_notes};
 pub(crate) use self::progress::{in_time, lag};

@@ -20,10 +20,8 @@ fn is_source(pipe: &Pipe) -> bool {
 
 /// The pipe's status on each node. A stopped pipe has none.
 pub(super) fn nodes<'a>(state: &'a State, name: &str) -> Vec<(&'a str, &'a Status)> {
-    let own = state
-        .statuses
-        .iter()
-        .filter(|((pipe, _), _)| pipe == name && !state.stopped.contains(name));
+    let from = state.statuses.range((name.to_owned(), String::new())..);
+    let own = from.take_while(|((pipe, _), _)| pipe == name && !state.stopped.contains(name));
     own.map(|((_, node), status)| (node.as_str(), status)).collect()
 }
 

@@ -3,8 +3,9 @@
 use keld_pipes::{State, Status};
 
 /// Returns the status that each node reports for the pipe (built-in connector) named `pipe`.
-pub(super) fn statuses<'a>(state: &'a State, pipe: &str) -> Vec<(&'a str, &'a Status)> {
-    let own = state.statuses.iter().filter(|((name, _), _)| name == pipe);
+pub(crate) fn statuses<'a>(state: &'a State, pipe: &str) -> Vec<(&'a str, &'a Status)> {
+    let from = state.statuses.range((pipe.to_owned(), String::new())..);
+    let own = from.take_while(|((name, _), _)| name == pipe);
     own.map(|((_, node), status)| (&**node, status)).collect()
 }
 

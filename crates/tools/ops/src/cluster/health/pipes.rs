@@ -1,12 +1,12 @@
 //! The health check of pipes, which reports those that fail or make no progress.
 
 use keld_client::Admin;
-use keld_pipes::{State, Status, TOPIC, TableState, TableStatuses};
+use keld_pipes::{State, TOPIC, TableState, TableStatuses};
 use keld_types::TopicName;
 
 use super::finding::Finding;
 use crate::cluster::state_snapshot::ClusterSnapshot;
-use crate::pipes::{Pipes, owner_command, ownerless};
+use crate::pipes::{Pipes, owner_command, ownerless, statuses};
 use crate::severity::Severity;
 use crate::text_formatting::shell_quote;
 
@@ -40,23 +40,17 @@ pub(super) async fn without_owner(admin: &Admin, state: &State) -> Vec<Finding> 
     ownerless(admin, state).await.into_iter().map(finding).collect()
 }
 
-/// The pipe's status on each node.
-fn statuses<'a>(state: &'a State, name: &'a str) -> impl Iterator<Item = (&'a str, &'a Status)> {
-    let own = state.statuses.iter().filter(move |((pipe, _), _)| pipe == name);
-    own.map(|((_, node), status)| (node.as_str(), status))
-}
-
 /// Whether the pipe is paused or failing.
 pub(super) fn is_stopped(state: &State, name: &str) -> bool {
     state.pipes.get(name).is_some_and(|pipe| pipe.is_paused)
         || state.stranded.contains_key(name)
-        || statuses(state, name).any(|(_, status)| status.state == "failed")
+        || statuses(state, name).into_iter().any(|(_, status)| status.state == "failed")
 }
 
 /// Names the failed tables of a pipe, and its input topics with a gap.
 fn failed_tables(state: &State, name: &str) -> Option<Finding> {
     let mut tables = TableStatuses::default();
-    statuses(state, name).for_each(|(_, status)| tables.merge(&status.tables));
+    statuses(state, name).into_iter().for_each(|(_, status)| tables.merge(&status.tables));
     tables.0.retain(|_, table| table.state == TableState::Failed);
 
     let (topic, first) = tables.0.first_key_value()?;
@@ -73,7 +67,7 @@ fn failed_tables(state: &State, name: &str) -> Option<Finding> {
 
 /// Reports a pipe that waits for an input topic. One that it has never read may be created later.
 fn missing_input(state: &State, name: &str, snapshot: &ClusterSnapshot) -> Option<Finding> {
-    let (_, status) = statuses(state, name).find(|(_, it)| !it.reason.is_empty())?;
+    let (_, status) = statuses(state, name).into_iter().find(|(_, it)| !it.reason.is_empty())?;
     let pipe = state.pipes.get(name)?.parse(name, keld_connect::KINDS).ok()?;
     let is_missing = |topic: &&str| !snapshot.topics.contains_key(&TopicName::new(*topic));
     let topic = pipe.consumed_topics().find(is_missing)?;
@@ -110,7 +104,7 @@ pub(super) fn diagnose(state: &State, snapshot: &ClusterSnapshot) -> Vec<Finding
             continue;
         }
 
-        let mut statuses = statuses(state, name).peekable();
+        let mut statuses = statuses(state, name).into_iter().peekable();
         if statuses.peek().is_none() {
             not_running.push(name.as_str());
         }
