@@ -69,10 +69,14 @@ pub fn read<'a>(
                 None => graph.notes.push("this user may not read the states of views".to_owned()),
             }
         }
-        for (name, (view, problem)) in &views {
-            let lag = views::lag(admin, view).await.ok();
+        let mut lags = Vec::new();
+        for (view, _) in views.values() {
+            lags.push(Box::pin(views::lag(admin, view)));
+        }
+        let lags: Vec<_> = stream::iter(lags).buffered(CONCURRENCY_MAX).collect().await;
+        for ((name, (_, problem)), lag) in views.iter().zip(lags) {
             let node = graph.node(("view", name));
-            node.lag = lag;
+            node.lag = lag.ok();
             node.problem = problem.as_ref().map(|it| it.what.clone());
         }
         add_groups(admin, &mut graph, &definitions, &views).await?;
@@ -290,7 +294,15 @@ async fn add_topics(
 }
 
 async fn add_pipe_states(admin: &Admin, graph: &mut FlowGraph, definitions: &Definitions) {
-    let lags: Vec<_> = definitions.pipes.iter().map(|pipe| pipes::lag(admin, pipe)).collect();
+    // Otherwise each pipe with a pattern would list all topics again.
+    let mut resolved = Vec::new();
+    for pipe in &definitions.pipes {
+        resolved.push(match pipe.topic_patterns().next() {
+            Some(_) => pipe.with_topics(definitions.topics.iter().map(|it| it.name.as_str())),
+            None => pipe.clone(),
+        });
+    }
+    let lags: Vec<_> = resolved.iter().map(|pipe| pipes::lag(admin, pipe)).collect();
     let lags: Vec<_> = stream::iter(lags).buffered(CONCURRENCY_MAX).collect().await;
     for (pipe, lag) in definitions.pipes.iter().zip(lags) {
         let (state, problem) = pipes::overall_state(&definitions.state, &pipe.name);

@@ -105,8 +105,9 @@ impl FlowGraph {
     /// Adds `pipe`, with those of the existing `topics` that its patterns and prefixes stand for.
     pub(super) fn add_pipe(&mut self, pipe: &Pipe, classes: &Classes, topics: &[&str]) {
         let own = ("pipe", pipe.name.as_str());
+        let candidates: &[&str] = if pipe.topic_patterns().next().is_some() { topics } else { &[] };
         let matched =
-            topics.iter().filter(|it| pipe.consumes(it)).map(|it| (*it, Relation::Pattern));
+            candidates.iter().filter(|it| pipe.consumes(it)).map(|it| (*it, Relation::Pattern));
         let lookups = pipe.lookup_topics().map(|topic| (topic, Relation::Lookup));
         let named = pipe.consumed_topics().map(|topic| (topic, Relation::Records));
         for (topic, relation) in matched.chain(lookups).chain(named) {
