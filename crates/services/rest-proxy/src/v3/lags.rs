@@ -1,5 +1,7 @@
 //! Consumer lag, by partition and in total.
 
+use std::collections::BTreeMap;
+
 use axum::response::Response;
 use keld_client::{GroupDescription, GroupMember, OffsetSpec};
 use keld_types::{ErrorCode, IsolationLevel, TopicPartition};
@@ -82,6 +84,13 @@ async fn positions<'a>(
     committed.retain(|partition, _| only.is_none_or(|only| only == partition));
     let specs = committed.keys().map(|partition| (partition.clone(), OffsetSpec::Latest)).collect();
     let mut ends = admin.list_offsets(&specs, IsolationLevel::ReadUncommitted).await?;
+    let mut owners: BTreeMap<&TopicPartition, &GroupMember> = BTreeMap::new();
+    for member in &group.members {
+        for partition in &member.assignment {
+            owners.entry(partition).or_insert(member);
+        }
+    }
+
     let mut positions = Vec::new();
     for (partition, committed) in committed {
         let end = match ends.remove(&partition) {
@@ -92,7 +101,7 @@ async fn positions<'a>(
             // The topic has been deleted.
             Some(Err(_)) | None => continue,
         };
-        let member = group.members.iter().find(|member| member.assignment.contains(&partition));
+        let member = owners.get(&partition).copied();
         positions.push(Position { partition, committed: committed?.offset.get(), end, member });
     }
     Ok(positions)

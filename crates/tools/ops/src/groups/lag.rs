@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt as _};
 use keld_client::{Admin, OffsetSpec};
-use keld_types::{GroupId, IsolationLevel, TopicPartition};
+use keld_types::{GroupId, IsolationLevel, PartitionIndex, TopicName, TopicPartition};
 use serde::Serialize;
 
 use super::caught_up::caught_up;
@@ -144,7 +144,8 @@ pub async fn list(
 ) -> Result<Vec<GroupListing>, Failure> {
     let mut groups = admin.list_groups(&[], &[]).await?;
     if !names.is_empty() {
-        groups.retain(|listing| names.iter().any(|name| name == listing.group.as_str()));
+        let names: BTreeSet<&str> = names.iter().map(String::as_str).collect();
+        groups.retain(|listing| names.contains(listing.group.as_str()));
     }
     let measurements = match lag {
         Some(options) => {
@@ -321,12 +322,14 @@ pub async fn lag(admin: &Admin, group: &GroupId) -> Result<OffsetLags, Failure> 
     let behind = committed.iter().chain(&starts).filter(|(name, it)| ends.get(*name) > Some(*it));
     let positions = behind.map(|(name, offset)| (name.clone(), *offset)).collect();
     let caught_up = Box::pin(caught_up(admin, positions)).await;
-    let shares = share_lags(admin, group, &described).await?;
-    for (name, lag) in shares.into_iter().chain(caught_up.into_iter().map(|name| (name, 0))) {
-        let is_it = |it: &&mut OffsetLag| {
-            it.topic == name.topic.as_str() && it.partition == name.partition.get()
-        };
-        partitions.iter_mut().filter(is_it).for_each(|it| it.lag = Some(lag));
+    let mut reported = share_lags(admin, group, &described).await?;
+    reported.extend(caught_up.into_iter().map(|name| (name, 0)));
+    for it in &mut partitions {
+        let name = TopicPartition::new(
+            TopicName::new(it.topic.as_str()),
+            PartitionIndex::new(it.partition),
+        );
+        it.lag = reported.get(&name).copied().or(it.lag);
     }
     Ok(OffsetLags { partitions, note })
 }
@@ -351,8 +354,6 @@ fn offset_lags(committed: &Offsets, starts: &Offsets, ends: &Offsets) -> Vec<Off
 
 #[cfg(test)]
 mod tests {
-    use keld_types::{PartitionIndex, TopicName};
-
     use super::*;
 
     #[test]

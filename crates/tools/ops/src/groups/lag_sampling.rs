@@ -319,7 +319,9 @@ impl GroupSample {
             }
             let seen: Vec<TopicPartition> = seen.into_iter().collect();
             reader.pause(&seen)?;
-            left.retain(|partition, _| !seen.contains(partition));
+            for partition in &seen {
+                left.remove(partition);
+            }
         }
         Ok(unread)
     }
