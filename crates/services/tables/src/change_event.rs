@@ -9,7 +9,6 @@ use keld_pipes::change_event::{
 };
 use keld_pipes::lossless_text;
 use keld_schemas::change_event::is_keld_version;
-use keld_schemas::json::ROOT_CAPACITY;
 use keld_schemas::{Container, Detail, Leaf, Node, TypeTree};
 use serde::Deserialize;
 use serde::de::{Deserializer, IgnoredAny, MapAccess, Visitor};
@@ -17,6 +16,7 @@ use serde_json::{Map, Value};
 
 use crate::decimal;
 use crate::error::RecordError;
+use crate::recycled_json::{Recycled, parse_recycling};
 
 /// The name and the value of a record's header.
 pub(crate) type Header = (Bytes, Option<Bytes>);
@@ -55,13 +55,12 @@ pub(crate) struct RowChange {
 }
 
 /// The parts of an envelope that a table stores. Building `source` and `before` as JSON values costs
-/// more than the row itself.
-#[derive(Deserialize)]
+/// more than the row itself. As a visitor, it reads the row with the memory of `after`.
+#[derive(Default)]
 struct Envelope<'a> {
     op: &'a str,
-    after: RowObject,
-    #[serde(borrow)]
-    source: SourcePosition<'a>,
+    after: Value,
+    source: Option<SourcePosition<'a>>,
 }
 
 #[derive(Deserialize)]
@@ -71,25 +70,24 @@ struct SourcePosition<'a> {
     literals: Option<IgnoredAny>,
 }
 
-/// The fields of a row. A `Value` starts without capacity, and so rehashes them as it grows.
-struct RowObject(Map<String, Value>);
-
-impl<'de> Deserialize<'de> for RowObject {
-    fn deserialize<D: Deserializer<'de>>(reader: D) -> Result<Self, D::Error> {
-        reader.deserialize_map(Self(Map::with_capacity(ROOT_CAPACITY)))
-    }
-}
-
-impl<'de> Visitor<'de> for RowObject {
+impl<'de> Visitor<'de> for Envelope<'de> {
     type Value = Self;
 
     fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str("a row")
+        formatter.write_str("a change event")
     }
 
-    fn visit_map<A: MapAccess<'de>>(mut self, mut row: A) -> Result<Self, A::Error> {
-        while let Some((name, value)) = row.next_entry::<String, Value>()? {
-            self.0.insert(name, value);
+    fn visit_map<A: MapAccess<'de>>(mut self, mut event: A) -> Result<Self, A::Error> {
+        let mut spare = self.after.take();
+        while let Some(name) = event.next_key::<&'de str>()? {
+            match name {
+                "op" => self.op = event.next_value()?,
+                "after" => self.after = event.next_value_seed(Recycled(spare.take()))?,
+                "source" => self.source = event.next_value()?,
+                _ => {
+                    event.next_value::<IgnoredAny>()?;
+                }
+            }
         }
         Ok(self)
     }
@@ -97,23 +95,26 @@ impl<'de> Visitor<'de> for RowObject {
 
 /// Takes a record's value apart, and finds its LSN and whether one of Keld's sources wrote it.
 /// Returns `None` if it is not JSON.
-fn read_event(value: Option<&[u8]>) -> Option<(ChangeEvent, Option<i64>, bool)> {
+fn read_event(value: Option<&[u8]>, mut spare: Value) -> Option<(ChangeEvent, Option<i64>, bool)> {
     // One check of the whole text is faster than the parser's check of each string.
     let text = std::str::from_utf8(value.unwrap_or(b"null")).ok()?;
+    let mut reader = serde_json::Deserializer::from_str(text);
     if text.starts_with(r#"{"before":"#)
-        && let Ok(Envelope { op: op @ ("c" | "r" | "u"), after, source }) =
-            serde_json::from_str(text)
+        && let Ok(Envelope { op: op @ ("c" | "r" | "u"), after, source: Some(source) }) =
+            reader.deserialize_map(Envelope { after: spare.take(), ..Envelope::default() })
+        && reader.end().is_ok()
+        && after.is_object()
         && source.literals.is_none()
     {
         let kind = if op == "u" { ChangeKind::Update } else { ChangeKind::Insert };
         return Some((
-            ChangeEvent { kind, row: Value::Object(after.0), ..ChangeEvent::new(Value::Null) },
+            ChangeEvent { kind, row: after, ..ChangeEvent::new(Value::Null) },
             source.lsn,
             source.version.is_some_and(is_keld_version),
         ));
     }
 
-    let event = ChangeEvent::new(serde_json::from_str(text).ok()?);
+    let event = ChangeEvent::new(parse_recycling(text, spare)?);
     let lsn = source_lsn(&event.source);
     let is_captured = is_keld_source(&event.source);
     Some((event, lsn, is_captured))
@@ -195,15 +196,16 @@ impl RowChange {
         });
     }
 
-    /// Parses a record's value, which has `types`.
+    /// Parses a record's value, which has `types`, with the memory of the earlier row `spare`.
     pub(crate) fn parse(
         value: Option<&[u8]>,
         types: &TypeTree,
         headers: &[Header],
+        spare: Value,
     ) -> Result<Self, RecordError> {
         let not_an_object = RecordError::NotAChange("the value is not a JSON object");
         let Some((ChangeEvent { kind, row, row_schema, source, .. }, lsn, is_captured)) =
-            read_event(value)
+            read_event(value, spare)
         else {
             return Err(not_an_object);
         };
@@ -277,7 +279,7 @@ mod tests {
         for start in [&br#"{"before":{"a":""#[..], br#"{ "before":{"a":""#] {
             let parse = |text: &[u8]| {
                 let event = [start, text, br#""},"after":{"a":1},"source":{},"op":"u"}"#].concat();
-                RowChange::parse(Some(event.as_slice()), &TypeTree::Unknown, &[])
+                RowChange::parse(Some(event.as_slice()), &TypeTree::Unknown, &[], Value::Null)
             };
             assert!(parse(b"a").is_ok());
             assert!(parse(b"\xff").is_err());
@@ -289,10 +291,20 @@ mod tests {
         for after in [r#"{"b":1.10,"\u0061":{"x":[1]},"b":2}"#, "{}", "null", "[1]", "7"] {
             let event = format!(r#"{{"before":null,"after":{after},"source":{{}},"op":"c"}}"#);
             let parse = |text: &str| {
-                format!("{:?}", RowChange::parse(Some(text.as_bytes()), &TypeTree::Unknown, &[]))
+                let spare = serde_json::json!({ "b": "earlier", "c": 1 });
+                let change =
+                    RowChange::parse(Some(text.as_bytes()), &TypeTree::Unknown, &[], spare);
+                format!("{change:?}")
             };
             assert_eq!(parse(&event), parse(&format!(" {event}")));
         }
+    }
+
+    #[test]
+    fn an_event_without_a_row_does_not_get_the_earlier_one() {
+        let event: &[u8] = br#"{"before":{"a":1},"source":{},"op":"u"}"#;
+        let spare = serde_json::json!({ "a": 2 });
+        assert!(RowChange::parse(Some(event), &TypeTree::Unknown, &[], spare).is_err());
     }
 
     #[test]

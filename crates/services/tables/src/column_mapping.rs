@@ -155,6 +155,10 @@ pub struct Layout {
     version: [u8; 16],
     units: ColumnUnits,
     lost: LostColumns,
+    /// The index of each of the table's columns, by name.
+    positions: BTreeMap<String, usize>,
+    /// The last admitted row, whose memory the next one reuses.
+    spare: Value,
 }
 
 /// The reason why a column cannot be widened for a value.
@@ -191,6 +195,10 @@ pub(crate) fn headers_type() -> ColumnType {
 /// The column type in a setting `sink.column.NAME`.
 fn configured_type(setting: &TypeTree) -> ColumnType {
     TypeRules::default().column_type(setting)
+}
+
+fn positions_of(columns: &[Field]) -> BTreeMap<String, usize> {
+    columns.iter().map(|column| column.name.clone()).zip(0..).collect()
 }
 
 fn is_time(kind: &ColumnType) -> bool {
@@ -261,6 +269,8 @@ impl Layout {
             version: hash.as_ref().first_chunk().copied().unwrap_or_default(),
             units: ColumnUnits::of(table),
             lost: LostColumns::new(),
+            positions: positions_of(&table.schema().fields),
+            spare: Value::Null,
             rules: Arc::clone(rules),
             table: Arc::clone(table),
         })
@@ -317,7 +327,7 @@ impl Layout {
     }
 
     pub(crate) fn value_format(&self) -> ValueFormat {
-        let committed = self.table.schema().find(VALUE).map(|field| field.kind.clone());
+        let committed = self.column(VALUE).map(|field| field.kind.clone());
         let kind = committed.or_else(|| self.declared_type(VALUE));
         ValueFormat {
             decodes_decimals: !self.is_legacy,
@@ -400,10 +410,11 @@ impl Layout {
     /// Accepts a record if the table can store it exactly. It notes the [units](Self::units) that
     /// the record gives to columns.
     pub fn admit(&mut self, record: Record) -> Result<Row, RecordError> {
+        let spare = self.spare.take();
         let columns = &self.table.schema().fields;
         let is_lenient = self.is_legacy || self.rules.keeps_mismatches;
         let (mut row, fields) = match self.rules.mode {
-            Mode::Upsert => Row::of_change(record)?,
+            Mode::Upsert => Row::of_change(record, spare)?,
             Mode::Append => {
                 let row = Row { record, change: None, fitted: None };
                 // Such a record is not parsed, because it cannot be refused.
@@ -415,7 +426,7 @@ impl Layout {
                 {
                     return Ok(row);
                 }
-                let fields = row.fields(self.value_format());
+                let fields = row.fields(self.value_format(), spare);
                 (row, fields)
             }
         };
@@ -436,12 +447,15 @@ impl Layout {
         let mut exact_fields = 0;
         let mut needs_other = false;
         let mut units = None;
+        // The fields mostly have the order of their columns, and then no name is hashed.
+        let mut in_order = fields.values.iter().peekable();
         let mut check = |column: &Field| {
             if self.is_own(&column.name) {
                 return Ok(Datum::Null);
             }
             let mut is_partial = false;
-            let present = fields.values.get(&column.name);
+            let next = in_order.next_if(|(name, _)| **name == column.name);
+            let present = next.map(|(_, value)| value).or_else(|| fields.values.get(&column.name));
             let node = self.stated_node(&fields, &column.name, present.unwrap_or(&Value::Null));
             self.check_units(&mut units, column, node, rules)?;
             let node = self.with_column_unit(&column.name, node);
@@ -470,7 +484,7 @@ impl Layout {
         }
         let configured = self.rules.declared.keys();
         for name in configured.chain(self.rules.partitioning.iter().map(|(_, column)| column)) {
-            if !self.table.schema().has_column(name)
+            if self.column(name).is_none()
                 && let Some(kind) = self.declared_type_for(name, fields.types.field(name), rules)
             {
                 check(&Field::new(name, kind))?;
@@ -478,7 +492,7 @@ impl Layout {
         }
         if exact_fields < fields.values.len() && fields.types.has_leaves() {
             for (name, value) in &fields.values {
-                if !self.table.schema().has_column(name) && self.declared_type(name).is_none() {
+                if self.column(name).is_none() && self.declared_type(name).is_none() {
                     let node = self.stated_node(&fields, name, value);
                     let column = Field::new(name, rules.column_type(node.types));
                     self.check_units(&mut units, &column, node, rules)?;
@@ -494,6 +508,7 @@ impl Layout {
             // Long strings are parsed quickly, and a copy of them would halve the data files.
             values: PackedValues::new(&values, row.bytes() / 3).filter(|_| !needs_other),
         });
+        self.spare = Value::Object(fields.values);
         Ok(row)
     }
 
@@ -539,6 +554,10 @@ impl Layout {
         &self.table.schema().fields
     }
 
+    fn column(&self, name: &str) -> Option<&Field> {
+        self.columns().get(*self.positions.get(name)?)
+    }
+
     /// Returns the type to which `column` must be widened to store `node`.
     fn widen(
         &self,
@@ -567,7 +586,7 @@ impl Layout {
         for _ in 0..2 {
             inference.adapt(&mut kind, node, 0);
         }
-        let committed = self.table.schema().find(&column.name);
+        let committed = self.column(&column.name);
         let Some(committed) = committed.filter(|_| !self.rules.is_standalone) else {
             return Ok(kind);
         };
@@ -610,37 +629,43 @@ impl Layout {
         // Parsing a row again is the largest cost of a commit.
         let unchecked = if rows.iter().all(|it| self.fitted(it).is_some()) { &[] } else { rows };
         let format = self.value_format();
-        self.evolve_for(rows, unchecked.iter().map(|row| self.fields(row, format)))
+        self.evolve_for(rows, unchecked, |row, spare| self.fields(row, format, spare))
     }
 
     /// Returns the table's schema with a column for each field of the change event `sample`, unless
     /// it has them all.
     pub fn with_columns_of(&self, sample: Record) -> Option<Schema> {
         let committed = self.table.schema();
-        let (_, mut fields) = Row::of_change(sample).ok()?;
+        let (_, mut fields) = Row::of_change(sample, Value::Null).ok()?;
         fields.values.retain(|name, _| !committed.has_column(name));
-        match self.evolve_for(&[], std::iter::once(fields)) {
+        match self.evolve_for(&[], &[fields], |fields, _| fields.clone()) {
             Evolution::Extended(schema) if schema.fields != committed.fields => Some(schema),
             _ => None,
         }
     }
 
-    fn evolve_for(
+    /// Adds the pipe's own columns for `rows`, and the others for the fields that `parse` finds in
+    /// `sources`.
+    fn evolve_for<T>(
         &self,
         rows: &[PendingRow],
-        values: impl Iterator<Item = Fields> + Clone,
+        sources: &[T],
+        parse: impl Fn(&T, Value) -> Fields,
     ) -> Evolution {
         let committed = self.table.schema();
         let mut schema = committed.clone();
         self.add_own_columns(&mut schema, rows);
         let own_columns = schema.fields.len();
         let mut last_change = None;
+        let mut spare = Value::Null;
         for _ in 0..PASSES_MAX {
             let before = schema.fields.clone();
-            let names = before.iter().map(|column| column.name.clone());
-            let mut positions: BTreeMap<String, usize> = names.zip(0..).collect();
-            for (index, fields) in values.clone().enumerate() {
-                if self.adapt(&mut schema.fields, &mut positions, &fields) {
+            let mut positions = positions_of(&before);
+            for (index, source) in sources.iter().enumerate() {
+                let fields = parse(source, spare.take());
+                let is_changed = self.adapt(&mut schema.fields, &mut positions, &fields);
+                spare = Value::Object(fields.values);
+                if is_changed {
                     last_change = Some(index);
                 } else if last_change == Some(index) {
                     // The last pass has checked the other rows with these columns.

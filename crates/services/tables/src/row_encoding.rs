@@ -27,7 +27,7 @@ pub fn write_data_files(
     token: &str,
 ) -> Result<Vec<EncodedFile>, TableError> {
     let columns = &change.schema.fields;
-    let encoder = RowEncoder::new(layout, &change.schema, stored);
+    let mut encoder = RowEncoder::new(layout, &change.schema, stored);
     let mut files: BTreeMap<(i32, Partition), (OffsetRange, FileWriter)> = BTreeMap::new();
     let mut buffered_bytes = 0_usize;
     for pending in rows {
@@ -67,6 +67,8 @@ pub(crate) struct RowEncoder<'a> {
     own_columns: OwnColumns,
     /// The columns by name, each with its index.
     columns: BTreeMap<&'a str, (usize, &'a Field)>,
+    /// The last parsed row, whose memory the next one reuses.
+    spare: Value,
 }
 
 /// The indexes of the columns that the pipe fills itself.
@@ -108,6 +110,7 @@ impl<'a> RowEncoder<'a> {
             is_evolved: schema.fields != layout.columns(),
             own_columns: OwnColumns::of(schema),
             columns: columns.map(|(index, it)| (&*it.name, (index, it))).collect(),
+            spare: Value::Null,
         }
     }
 
@@ -119,7 +122,7 @@ impl<'a> RowEncoder<'a> {
         values
     }
 
-    pub(crate) fn encode(&self, pending: &PendingRow) -> Vec<Datum> {
+    pub(crate) fn encode(&mut self, pending: &PendingRow) -> Vec<Datum> {
         if !self.is_evolved
             && let Some(packed) = self.layout.fitted(pending).and_then(|it| it.values.as_ref())
         {
@@ -128,7 +131,10 @@ impl<'a> RowEncoder<'a> {
             return values;
         }
 
-        let (mut values, mut other) = self.convert(&self.layout.fields(pending, self.format));
+        let fields = self.layout.fields(pending, self.format, self.spare.take());
+        let (mut values, mut other) = self.convert(&fields);
+        self.spare = Value::Object(fields.values);
+
         for (name, origin) in &pending.inherited {
             let previous = match origin {
                 Origin::Buffered(_) => continue,

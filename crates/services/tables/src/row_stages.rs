@@ -14,6 +14,7 @@ use crate::change_event::{Fields, Header, Operation, RowChange, canonical_key, o
 use crate::datum::Datum;
 use crate::error::RecordError;
 use crate::packed_values::PackedValues;
+use crate::recycled_json::parse_recycling;
 
 /// The name of the column that stores record values that are not JSON objects.
 pub(crate) const VALUE: &str = "value";
@@ -128,8 +129,8 @@ impl StoredValues {
 
 impl Record {
     /// Parses the record as a row change. Without a key, only its old row identifies the row.
-    fn change(&self, headers: &[Header]) -> Result<RowChange, RecordError> {
-        let mut change = RowChange::parse(self.value.as_deref(), &self.types, headers)?;
+    fn change(&self, headers: &[Header], spare: Value) -> Result<RowChange, RecordError> {
+        let mut change = RowChange::parse(self.value.as_deref(), &self.types, headers, spare)?;
         let has_old_row = matches!(change.operation, Operation::Upsert | Operation::Delete);
         // The tombstone that follows a delete event without a key changes nothing.
         if self.key.is_some() || !has_old_row || self.value.is_none() {
@@ -160,10 +161,13 @@ impl Record {
 
 impl Row {
     /// Parses a Kafka record as a row change for a table in upsert mode. Returns the change and the
-    /// fields of the new row.
-    pub(crate) fn of_change(mut record: Record) -> Result<(Self, Fields), RecordError> {
+    /// fields of the new row, which reuse the memory of the earlier row `spare`.
+    pub(crate) fn of_change(
+        mut record: Record,
+        spare: Value,
+    ) -> Result<(Self, Fields), RecordError> {
         let RowChange { operation, fields, unchanged, lsn, is_envelope } =
-            record.change(&record.headers)?;
+            record.change(&record.headers, spare)?;
         let key = record.key.as_deref().map(canonical_key);
         let mut headers = std::mem::take(&mut record.headers);
         let other = |name: &str| {
@@ -216,25 +220,26 @@ impl Row {
         ChangeOrder { time_ms: self.record.time_ms, lsn }
     }
 
-    /// Parses the row's fields.
-    pub(crate) fn fields(&self, format: ValueFormat) -> Fields {
+    /// Parses the row's fields with the memory of the earlier row `spare`.
+    pub(crate) fn fields(&self, format: ValueFormat, spare: Value) -> Fields {
         let Record { value, types, .. } = &self.record;
         if let Some(change) = &self.change {
             return self
                 .record
-                .change(&change.headers)
+                .change(&change.headers, spare)
                 .map(|event| event.fields)
                 .unwrap_or_default();
         }
         let Some(bytes) = value else { return Fields::default() };
-        let value = match serde_json::from_slice(bytes) {
-            Ok(Value::Object(values)) if format.decodes_decimals => {
+        let text = std::str::from_utf8(bytes).ok();
+        let value = match text.and_then(|text| parse_recycling(text, spare)) {
+            Some(Value::Object(values)) if format.decodes_decimals => {
                 return Fields::new(values, types.clone()).decoded();
             }
-            Ok(Value::Object(values)) => return Fields::new(values, types.clone()),
+            Some(Value::Object(values)) => return Fields::new(values, types.clone()),
             _ if format.is_binary => keld_types::base64::encode(bytes).into(),
-            Ok(other) => other,
-            Err(_) => lossless_text(bytes).into_owned().into(),
+            Some(other) => other,
+            None => lossless_text(bytes).into_owned().into(),
         };
         Fields::new([(VALUE.to_owned(), value)].into_iter().collect(), TypeTree::Unknown)
     }

@@ -5,6 +5,8 @@
 
 use std::collections::BTreeMap;
 
+use serde_json::Value;
+
 use super::Layout;
 use crate::change_event::Fields;
 use crate::error::TableError;
@@ -54,13 +56,13 @@ impl Layout {
     }
 
     /// The fields of a row under their current names, including the unchanged TOAST values that it
-    /// takes from earlier buffered rows.
-    pub(crate) fn fields(&self, pending: &PendingRow, format: ValueFormat) -> Fields {
-        let parse = |row: &Row| self.with_current_names(row.fields(format));
-        let mut fields = parse(&pending.row);
+    /// takes from earlier buffered rows. They reuse the memory of `spare`.
+    pub(crate) fn fields(&self, pending: &PendingRow, format: ValueFormat, spare: Value) -> Fields {
+        let parse = |row: &Row, spare: Value| self.with_current_names(row.fields(format, spare));
+        let mut fields = parse(&pending.row, spare);
         for (name, origin) in &pending.inherited {
             if let Origin::Buffered(earlier) = origin
-                && let Some(value) = parse(earlier).values.swap_remove(name)
+                && let Some(value) = parse(earlier, Value::Null).values.swap_remove(name)
             {
                 fields.values.insert(name.clone(), value);
             }

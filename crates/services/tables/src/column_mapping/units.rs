@@ -102,7 +102,7 @@ impl Layout {
     /// The types that give a whole number the unit of the timestamp column `name`.
     pub(super) fn types_of_count(&self, name: &str) -> Option<&'static TypeTree> {
         let unit_ns = self.units.times.get(name)?;
-        let committed = self.table.schema().find(name).map(|column| column.kind.clone());
+        let committed = self.column(name).map(|column| column.kind.clone());
         committed.or_else(|| self.declared_type(name)).filter(is_timestamp)?;
         COUNTS.get(UNIT_NAMES.iter().position(|(known, _)| known == unit_ns)?)
     }

@@ -36,7 +36,7 @@ impl OldRows {
         let mut old = Self { is_compared, wanted: BTreeMap::new() };
 
         let stored = StoredValues::default();
-        let encoder = RowEncoder::new(layout, schema, &stored);
+        let mut encoder = RowEncoder::new(layout, schema, &stored);
         for row in changes {
             let hash = old.hash(&encoder.encode_old(row));
             *old.wanted.entry(hash).or_default() += 1;
