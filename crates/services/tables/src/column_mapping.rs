@@ -73,6 +73,10 @@ const METADATA_COLUMNS: [(&str, ColumnType); 5] = [
 /// type by one step, and a type can be widened at most five times.
 const PASSES_MAX: usize = 6;
 
+/// A row keeps its converted values if they take at most this many bytes per field, or a third of its
+/// memory. Long strings are parsed quickly, and a copy of them would halve the data files.
+const PACKED_FIELD_BYTES_MAX: usize = 32;
+
 /// How records change a table.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Mode {
@@ -398,15 +402,6 @@ impl Layout {
         self.rules.declared.get(name).map(configured_type).or_else(of_partitioning)
     }
 
-    /// Whether a column or a setting can read a number as a time.
-    fn has_time_columns(&self) -> bool {
-        let ColumnRules { declared, partitioning, .. } = &*self.rules;
-        let mut columns = self.table.schema().fields.iter();
-        partitioning.iter().any(|(_, column)| column != TIME)
-            || declared.values().any(|it| has_time(&configured_type(it)))
-            || columns.any(|it| has_time(&it.kind) && it.name != TIME)
-    }
-
     /// Accepts a record if the table can store it exactly. It notes the [units](Self::units) that
     /// the record gives to columns.
     pub fn admit(&mut self, record: Record) -> Result<Row, RecordError> {
@@ -417,15 +412,6 @@ impl Layout {
             Mode::Upsert => Row::of_change(record, spare)?,
             Mode::Append => {
                 let row = Row { record, change: None, fitted: None };
-                // Such a record is not parsed, because it cannot be refused.
-                if is_lenient
-                    && !self.rules.is_standalone
-                    && !self.has_time_columns()
-                    && !row.record.types.has_leaves()
-                    && !columns.iter().any(|column| column.is_required)
-                {
-                    return Ok(row);
-                }
                 let fields = row.fields(self.value_format(), spare);
                 (row, fields)
             }
@@ -490,12 +476,17 @@ impl Layout {
                 check(&Field::new(name, kind))?;
             }
         }
-        if exact_fields < fields.values.len() && fields.types.has_leaves() {
+        if exact_fields < fields.values.len() {
+            let has_leaves = fields.types.has_leaves();
             for (name, value) in &fields.values {
                 if self.column(name).is_none() && self.declared_type(name).is_none() {
                     let node = self.stated_node(&fields, name, value);
-                    let column = Field::new(name, rules.column_type(node.types));
-                    self.check_units(&mut units, &column, node, rules)?;
+                    let kind = rules.column_type(node.types);
+                    // A null without a type gets no column, and is not stored.
+                    exact_fields += usize::from(value.is_null() && kind == ColumnType::Unknown);
+                    if has_leaves {
+                        self.check_units(&mut units, &Field::new(name, kind), node, rules)?;
+                    }
                 }
             }
         }
@@ -503,10 +494,10 @@ impl Layout {
             self.units = units;
         }
 
+        let bytes_max = (row.bytes() / 3).max(exact_fields * PACKED_FIELD_BYTES_MAX);
         row.fitted = (exact_fields == fields.values.len()).then(|| Fitted {
             version: self.version,
-            // Long strings are parsed quickly, and a copy of them would halve the data files.
-            values: PackedValues::new(&values, row.bytes() / 3).filter(|_| !needs_other),
+            values: PackedValues::new(&values, bytes_max).filter(|_| !needs_other),
         });
         self.spare = Value::Object(fields.values);
         Ok(row)
@@ -626,10 +617,8 @@ impl Layout {
     /// Returns the table's schema with the columns added or widened that are needed to store
     /// `rows`.
     pub fn evolve(&self, rows: &[PendingRow]) -> Evolution {
-        // Parsing a row again is the largest cost of a commit.
-        let unchecked = if rows.iter().all(|it| self.fitted(it).is_some()) { &[] } else { rows };
         let format = self.value_format();
-        self.evolve_for(rows, unchecked, |row, spare| self.fields(row, format, spare))
+        self.evolve_for(rows, rows, |row, spare| self.fields(row, format, spare))
     }
 
     /// Returns the table's schema with a column for each field of the change event `sample`, unless
@@ -645,7 +634,7 @@ impl Layout {
     }
 
     /// Adds the pipe's own columns for `rows`, and the others for the fields that `parse` finds in
-    /// `sources`.
+    /// `sources`. Unless `rows` is empty, it has the row of each source.
     fn evolve_for<T>(
         &self,
         rows: &[PendingRow],
@@ -662,6 +651,13 @@ impl Layout {
             let before = schema.fields.clone();
             let mut positions = positions_of(&before);
             for (index, source) in sources.iter().enumerate() {
+                // Parsing a row again is the largest cost of a commit. After a change, the next pass
+                // checks the skipped rows.
+                let is_fitted = rows.get(index).is_some_and(|row| self.fitted(row).is_some());
+                if is_fitted && last_change.is_none() {
+                    continue;
+                }
+
                 let fields = parse(source, spare.take());
                 let is_changed = self.adapt(&mut schema.fields, &mut positions, &fields);
                 spare = Value::Object(fields.values);

@@ -15,6 +15,9 @@ const BYTES: u8 = 5;
 const STRUCT: u8 = 6;
 const LIST: u8 = 7;
 
+/// A smaller length is one byte. Any other is this byte and a `u64`.
+const LONG_LENGTH: u8 = u8::MAX;
+
 /// A sequence of values in one allocation. It is never stored.
 #[derive(Debug)]
 pub(crate) struct PackedValues(Box<[u8]>);
@@ -36,8 +39,25 @@ impl PackedValues {
     }
 }
 
+fn put_length(length: usize, out: &mut Vec<u8>) {
+    match u8::try_from(length) {
+        Ok(short) if short != LONG_LENGTH => out.push(short),
+        _ => {
+            out.push(LONG_LENGTH);
+            out.put_u64(length as u64);
+        }
+    }
+}
+
+fn get_length(packed: &mut &[u8]) -> usize {
+    match packed.get_u8() {
+        LONG_LENGTH => packed.get_u64() as usize,
+        short => usize::from(short),
+    }
+}
+
 pub(crate) fn pack(values: &[Datum], out: &mut Vec<u8>) {
-    out.put_u64(values.len() as u64);
+    put_length(values.len(), out);
     for value in values {
         match value {
             Datum::Null => out.put_u8(NULL),
@@ -56,7 +76,7 @@ pub(crate) fn pack(values: &[Datum], out: &mut Vec<u8>) {
             }
             Datum::Bytes(bytes) => {
                 out.put_u8(BYTES);
-                out.put_u64(bytes.len() as u64);
+                put_length(bytes.len(), out);
                 out.put_slice(bytes);
             }
             Datum::Struct(fields) => {
@@ -72,14 +92,14 @@ pub(crate) fn pack(values: &[Datum], out: &mut Vec<u8>) {
 }
 
 fn unpack(packed: &mut &[u8]) -> Vec<Datum> {
-    let count = packed.get_u64();
+    let count = get_length(packed);
     let next = |_| match packed.get_u8() {
         BOOLEAN => Datum::Boolean(packed.get_u8() != 0),
         LONG => Datum::Long(packed.get_i64()),
         DOUBLE => Datum::Double(packed.get_f64()),
         DECIMAL => Datum::Decimal(packed.get_i128()),
         BYTES => {
-            let length = packed.get_u64() as usize;
+            let length = get_length(packed);
             let bytes = Bytes::copy_from_slice(&packed[..length]);
             packed.advance(length);
             Datum::Bytes(bytes)
@@ -105,11 +125,14 @@ mod tests {
             Datum::Decimal(i128::MAX),
             Datum::text(""),
             Datum::text("Zürich"),
+            Datum::text(&"x".repeat(254)),
+            Datum::text(&"x".repeat(255)),
             Datum::List(Vec::new()),
+            Datum::List(vec![Datum::Null; 256]),
         ];
         values.insert(1, Datum::List(vec![Datum::Struct(values.clone()), Datum::Null]));
 
-        let packed = PackedValues::new(&values, 1000).expect("they fit");
+        let packed = PackedValues::new(&values, 10_000).expect("they fit");
         assert_eq!(packed.unpack(), values);
         assert!(PackedValues::new(&values, packed.bytes() - 1).is_none());
     }

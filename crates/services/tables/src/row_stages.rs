@@ -55,7 +55,7 @@ pub struct Row {
     pub(crate) fitted: Option<Fitted>,
 }
 
-/// Says that the table had a column for every field of a row.
+/// Says that the table had a column for every field of a row that needs one.
 #[derive(Debug)]
 pub(crate) struct Fitted {
     /// The hash of the table's columns.

@@ -245,6 +245,7 @@ fn a_row_is_stored_the_same_whether_or_not_its_columns_exist() {
         r#"{"n":1,"x":0.5,"ok":true,"text":"a","list":[{"a":1},null]}"#,
         r#"{"at":"2026-01-01T00:00:00.123456789Z"}"#,
         r#"{"n":1,"_offset":7}"#,
+        r#"{"never":null,"n":1}"#,
         &long,
     ] {
         let mut table = MemoryTable::new(rules(Mode::Append));
@@ -256,4 +257,32 @@ fn a_row_is_stored_the_same_whether_or_not_its_columns_exist() {
         rows.retain(|row| row.get("new").is_none());
         assert_eq!(rows, vec![rows[0].clone(); 3]);
     }
+}
+
+#[test]
+fn a_row_of_short_values_is_converted_once() {
+    let field = |number: usize| (format!("f{number}"), json!(format!("value {number}")));
+    let wide: Value = (0..300).map(field).collect();
+    for keeps_mismatches in [false, true] {
+        for value in [&wide, &json!({ "never": null, "n": 1 })] {
+            let mut table =
+                MemoryTable::new(ColumnRules { keeps_mismatches, ..rules(Mode::Append) });
+            let text = value.to_string();
+            assert_eq!(table.append(&[text.as_str()]), []);
+
+            let row = table.layout().admit(record(&text)).expect("a row");
+            assert!(row.fitted.is_some_and(|it| it.values.is_some()), "{text}");
+        }
+    }
+}
+
+#[test]
+fn a_later_row_widens_a_column_for_the_rows_that_fitted_too() {
+    let mut table = MemoryTable::new(rules(Mode::Append));
+    table.append(&[r#"{"n":1,"late":null}"#]);
+    let values = [r#"{"n":9007199254740993,"late":null}"#, r#"{"n":0.5,"late":true}"#];
+    assert_eq!(table.append(&values), []);
+
+    assert_eq!(["n", "late"].map(|name| table.column_type(name)), ["decimal(38, 18)", "boolean"]);
+    assert_eq!(table.rows()[1], json!({ "n": "9007199254740993.000000000000000000" }));
 }
