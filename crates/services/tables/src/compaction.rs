@@ -100,7 +100,7 @@ impl FileRewriter {
                     .cast(&old.kind, &new.kind)
                     .ok_or_else(|| TableError::Inexact(old.name.clone()))
             });
-            self.writer.push(&mut values.collect::<Result<Vec<Datum>, _>>()?)
+            self.writer.push(&values.collect::<Result<Vec<Datum>, _>>()?)
         })
     }
 

@@ -138,7 +138,7 @@ impl PositionDeletes {
             positions.dedup();
             let file = Datum::text(&file);
             for position in positions {
-                writer.push(&mut [file.clone(), Datum::Long(position.into())])?;
+                writer.push(&[file.clone(), Datum::Long(position.into())])?;
             }
         }
         writer.finish(path, Content::PositionDeletes, partition)

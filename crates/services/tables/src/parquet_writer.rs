@@ -17,11 +17,12 @@ use crate::datum::Datum;
 use crate::decimal;
 use crate::error::TableError;
 use crate::iceberg_schema::{ColumnType, Field};
+use crate::packed_values::PackedColumn;
 
 /// The Zstandard compression level, which is that library's default.
 const LEVEL: i32 = 3;
 
-/// A row group ends when its values take this many bytes of memory.
+/// A row group ends when its values would take this many bytes of memory as `Datum`s.
 pub(crate) const ROW_GROUP_BYTES_MAX: usize = 32 << 20;
 
 /// The maximum length in characters of a string column's bounds. Longer values are truncated.
@@ -42,7 +43,7 @@ struct Leaf {
     kind: ColumnType,
     /// Whether the column is inside a list or map. Iceberg uses no statistics of those.
     is_repeated: bool,
-    values: Vec<Datum>,
+    values: PackedColumn,
     definitions: Vec<i16>,
     repetitions: Vec<i16>,
     nulls: i64,
@@ -79,23 +80,17 @@ impl FileWriter {
         Ok(Self { fields: fields.to_vec(), leaves, writer, rows: 0, buffered_bytes: 0 })
     }
 
-    /// The memory that the current row group takes, in bytes.
+    /// The size of the current row group, as [`ROW_GROUP_BYTES_MAX`] counts it.
     pub(crate) fn buffered_bytes(&self) -> usize {
         self.buffered_bytes
     }
 
-    /// Appends a row, which has one value per field. It takes the values out of `row`.
-    pub(crate) fn push(&mut self, row: &mut [Datum]) -> Result<(), TableError> {
+    /// Appends a row, which has one value per field.
+    pub(crate) fn push(&mut self, row: &[Datum]) -> Result<(), TableError> {
         self.buffered_bytes += shred_all(&self.fields, row, Levels::default(), &mut self.leaves)?;
         self.rows += 1;
         if self.buffered_bytes >= ROW_GROUP_BYTES_MAX {
-            let counts: Vec<usize> = self.leaves.iter().map(|leaf| leaf.values.len()).collect();
             self.end_row_group()?;
-
-            // The next row group is probably alike, and a growing buffer is copied to new pages.
-            for (leaf, count) in self.leaves.iter_mut().zip(counts) {
-                leaf.values.reserve_exact(count + count / 16);
-            }
         }
         Ok(())
     }
@@ -147,7 +142,7 @@ fn collect_leaves(fields: &[Field], is_repeated: bool, leaves: &mut Vec<Leaf>) {
             id: *id,
             kind: kind.clone(),
             is_repeated,
-            values: Vec::new(),
+            values: PackedColumn::default(),
             definitions: Vec::new(),
             repetitions: Vec::new(),
             nulls: 0,
@@ -230,14 +225,14 @@ fn fixed_length(kind: &ColumnType) -> usize {
 /// shredding). Returns the size of the appended values in bytes.
 fn shred_all(
     fields: &[Field],
-    values: &mut [Datum],
+    values: &[Datum],
     levels: Levels,
     mut leaves: &mut [Leaf],
 ) -> Result<usize, TableError> {
     let mut bytes = 0;
     for (index, field) in fields.iter().enumerate() {
         let (own, rest) = leaves.split_at_mut(field.leaves());
-        bytes += shred(field, values.get_mut(index).unwrap_or(&mut Datum::Null), levels, own)?;
+        bytes += shred(field, values.get(index).unwrap_or(&Datum::Null), levels, own)?;
         leaves = rest;
     }
     Ok(bytes)
@@ -245,14 +240,15 @@ fn shred_all(
 
 fn shred(
     field: &Field,
-    value: &mut Datum,
+    value: &Datum,
     mut levels: Levels,
     leaves: &mut [Leaf],
 ) -> Result<usize, TableError> {
-    if *value == Datum::Null && field.is_required {
+    let is_null = matches!(value, Datum::Null);
+    if is_null && field.is_required {
         return Err(TableError::Encode(format!("required field `{}` has no value", field.name)));
     }
-    levels.definition += i16::from(!field.is_required && *value != Datum::Null);
+    levels.definition += i16::from(!field.is_required && !is_null);
     let children = field.kind.children();
     match value {
         Datum::Struct(values) => shred_all(children, values, levels, leaves),
@@ -261,16 +257,16 @@ fn shred(
             let mut bytes = 0;
             for item in items {
                 let values = match (&field.kind, item) {
-                    (ColumnType::Map(_), Datum::Struct(pair)) => &mut pair[..],
-                    (_, item) => std::slice::from_mut(item),
+                    (ColumnType::Map(_), Datum::Struct(pair)) => &pair[..],
+                    (_, item) => std::slice::from_ref(item),
                 };
                 bytes += shred_all(children, values, levels, leaves)?;
                 levels.repetition = levels.depth;
             }
             Ok(bytes)
         }
-        Datum::List(_) => Ok(leaves.iter_mut().map(|leaf| leaf.push(Datum::Null, levels)).sum()),
-        _ => Ok(leaves.iter_mut().map(|leaf| leaf.push(std::mem::take(value), levels)).sum()),
+        Datum::List(_) => Ok(leaves.iter_mut().map(|leaf| leaf.push(&Datum::Null, levels)).sum()),
+        _ => Ok(leaves.iter_mut().map(|leaf| leaf.push(value, levels)).sum()),
     }
 }
 
@@ -283,18 +279,18 @@ fn is_less(one: &Datum, other: &Datum) -> bool {
 }
 
 impl Leaf {
-    fn push(&mut self, value: Datum, levels: Levels) -> usize {
+    fn push(&mut self, value: &Datum, levels: Levels) -> usize {
         self.definitions.push(levels.definition);
         self.repetitions.push(levels.repetition);
-        if value == Datum::Null {
+        if matches!(value, Datum::Null) {
             self.nulls += 1;
             return size_of::<[i16; 2]>();
         }
         match &mut self.bounds {
             _ if self.is_repeated || matches!(value, Datum::Double(it) if it.is_nan()) => {}
             None => self.bounds = Some((value.clone(), value.clone())),
-            Some((lower, _)) if is_less(&value, lower) => *lower = value.clone(),
-            Some((_, upper)) if is_less(upper, &value) => *upper = value.clone(),
+            Some((lower, _)) if is_less(value, lower) => *lower = value.clone(),
+            Some((_, upper)) if is_less(upper, value) => *upper = value.clone(),
             Some(_) => {}
         }
         let length = value.as_bytes().map_or(0, <[u8]>::len);
@@ -305,10 +301,10 @@ impl Leaf {
     /// Writes and clears the buffered values.
     fn write(&mut self, writer: &mut ColumnWriter<'_>) -> Result<usize, ParquetError> {
         fn typed<T>(
-            values: Vec<Datum>,
+            values: PackedColumn,
             convert: impl Fn(Datum) -> Option<T>,
         ) -> Result<Vec<T>, ParquetError> {
-            let values = values.into_iter().map(convert).collect::<Option<_>>();
+            let values = values.into_typed(convert);
             values.ok_or_else(|| ParquetError::General("a value is out of range".to_owned()))
         }
         let values = std::mem::take(&mut self.values);

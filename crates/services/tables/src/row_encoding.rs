@@ -31,7 +31,7 @@ pub fn write_data_files(
     let mut files: BTreeMap<(i32, Partition), (OffsetRange, FileWriter)> = BTreeMap::new();
     let mut buffered_bytes = 0_usize;
     for pending in rows {
-        let mut values = encoder.encode(pending);
+        let values = encoder.encode(pending);
         let (partition, offset) = (pending.row.record.partition, pending.row.offset());
         let (range, writer) =
             match files.entry((partition, change.spec.partition(&change.schema, &values))) {
@@ -43,7 +43,7 @@ pub fn write_data_files(
             };
         (range.first, range.next) = (range.first.min(offset), range.next.max(offset + 1));
         buffered_bytes -= writer.buffered_bytes();
-        writer.push(&mut values)?;
+        writer.push(&values)?;
         buffered_bytes += writer.buffered_bytes();
         if buffered_bytes > ROW_GROUP_BYTES_MAX {
             files.values_mut().try_for_each(|(_, writer)| writer.end_row_group())?;

@@ -51,7 +51,7 @@ pub struct Row {
     pub(crate) record: Record,
     /// The change that the record makes to the row of its key. `None` unless the table is in upsert
     /// mode.
-    pub(crate) change: Option<Change>,
+    pub(crate) change: Option<Box<Change>>,
     pub(crate) fitted: Option<Fitted>,
 }
 
@@ -184,8 +184,8 @@ impl Row {
         let snapshot = SnapshotMark::of(&headers);
         headers.retain(|(name, _)| !is_envelope && name.starts_with(b"__keld."));
         headers.shrink_to_fit();
-        let change = Some(Change { operation, key, unchanged, lsn, key_change, snapshot, headers });
-        Ok((Self { record, change, fitted: None }, fields))
+        let change = Change { operation, key, unchanged, lsn, key_change, snapshot, headers };
+        Ok((Self { record, change: Some(Box::new(change)), fitted: None }, fields))
     }
 
     /// The record's offset.

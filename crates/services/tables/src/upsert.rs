@@ -102,7 +102,7 @@ struct Fold<'a> {
 }
 
 fn changes(rows: &[Arc<Row>]) -> impl DoubleEndedIterator<Item = (&Arc<Row>, &Change)> {
-    rows.iter().filter_map(|row| Some((row, row.change.as_ref()?)))
+    rows.iter().filter_map(|row| Some((row, row.change.as_deref()?)))
 }
 
 impl<'a> Fold<'a> {
