@@ -34,7 +34,7 @@ pub fn standalone_files(
     declared: BTreeMap<String, TypeTree>,
     uses_logical_types: bool,
     columns: &mut FileColumns,
-    groups: Vec<Vec<Record>>,
+    groups: Vec<Vec<&Record>>,
 ) -> Result<Vec<Vec<u8>>, TableError> {
     let rules = Arc::new(ColumnRules {
         declared,
@@ -58,8 +58,8 @@ pub fn standalone_files(
     let lengths: Vec<usize> = groups.iter().map(Vec::len).collect();
     let mut rows: Vec<PendingRow> = Vec::with_capacity(lengths.iter().sum());
     for record in groups.into_iter().flatten() {
-        let offset = record.offset;
-        let row = layout.admit(record).map_err(|error| TableError::Record { offset, error })?;
+        let refused = |error| TableError::Record { offset: record.offset, error };
+        let row = layout.admit(record.clone()).map_err(refused)?;
         rows.push(Arc::new(row).into());
     }
 

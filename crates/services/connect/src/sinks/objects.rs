@@ -108,7 +108,8 @@ struct ObjectSink {
 #[derive(Default)]
 struct PartitionBuffer {
     identity: PartitionIdentity,
-    records: Vec<Record>,
+    /// Shared with the thread that encodes them, because a failed commit needs them again.
+    records: Arc<Vec<Record>>,
     bytes: usize,
     /// The offset that follows the last batch.
     next: i64,
@@ -174,6 +175,11 @@ impl ObjectSink {
         }
 
         let buffer = self.buffers.entry(partition.clone()).or_default();
+        // A Parquet record shares its memory with the whole fetched batch, but `bytes` counts only
+        // the record. Those that a transform has dropped can be most of that memory.
+        let span = usize::try_from(batch.next.get() - buffer.next);
+        let is_copied = self.layout.has_columns() && span.is_ok_and(|it| it > batch.items.len());
+        let records = Arc::make_mut(&mut buffer.records);
         let mut refused = Vec::new();
         for (index, item) in batch.items.iter().enumerate() {
             match self.layout.record(item) {
@@ -182,7 +188,8 @@ impl ObjectSink {
                     let parts = headers.flat_map(|(name, value)| [Some(name), value.as_ref()]);
                     let parts = parts.chain([record.key.as_ref(), record.value.as_ref()]).flatten();
                     buffer.bytes += RECORD_BYTES + parts.map(|part| part.len()).sum::<usize>();
-                    buffer.records.push(Record {
+                    let record = if is_copied { record.detached() } else { record };
+                    records.push(Record {
                         partition: partition.partition.get(),
                         types: item.types.clone(),
                         ..record
@@ -214,10 +221,9 @@ impl ObjectSink {
             }
             let head = log.claim(&self.ctx.origins.fence, (partition, &buffer.identity)).await?;
             let stored = buffer.identity.position(&head.position);
-            let records =
-                buffer.records.iter().filter(|record| record.offset >= stored || buffer.is_redrive);
-            let records: Vec<Record> = records.cloned().collect();
-            if records.is_empty() {
+            let is_redrive = buffer.is_redrive;
+            let is_new = move |record: &Record| record.offset >= stored || is_redrive;
+            if !buffer.records.iter().any(is_new) {
                 break;
             }
 
@@ -229,8 +235,11 @@ impl ObjectSink {
                 false => None,
             };
             let mut columns = column_log.as_ref().map(|it| it.columns.clone()).unwrap_or_default();
-            let encode =
-                move || layout.files(&topic, records, token, &mut columns).map(|it| (it, columns));
+            let buffered = Arc::clone(&buffer.records);
+            let encode = move || {
+                let records: Vec<&Record> = buffered.iter().filter(|it| is_new(it)).collect();
+                layout.files(&topic, &records, token, &mut columns).map(|it| (it, columns))
+            };
             let (files, columns) = env
                 .block("encode files", encode)
                 .await
@@ -252,7 +261,7 @@ impl ObjectSink {
             }
         }
 
-        buffer.records = Vec::new();
+        buffer.records = Arc::default();
         buffer.bytes = 0;
         if buffer.since.take().is_some() {
             self.durable.insert(partition.clone(), Offset::new(buffer.next));

@@ -73,7 +73,7 @@ fn the_columns_of_standalone_files_only_widen() {
     let mut write = |value: &str| {
         let mut columns: FileColumns = serde_json::from_str(&stored).expect("columns");
         let files =
-            standalone_files(BTreeMap::new(), true, &mut columns, vec![vec![record(value)]]);
+            standalone_files(BTreeMap::new(), true, &mut columns, vec![vec![&record(value)]]);
         assert_eq!(files.map(|files| files.len()), Ok(1));
         stored = json!(columns).to_string();
         json!(columns)["fields"][5]["type"].clone()

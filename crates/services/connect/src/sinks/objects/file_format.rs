@@ -17,6 +17,9 @@ use crate::schema_decoding::Decoding;
 use crate::sinks::deletions::{DELETED, KEY, deleted_key, deletion};
 use crate::sinks::iceberg::declared_columns;
 
+/// The smallest unit of time by which files are placed in directories.
+const HOUR_MS: i64 = 3_600_000;
+
 /// The format and the directories of a sink's files.
 pub(super) struct FileLayout {
     format: Format,
@@ -82,7 +85,7 @@ fn csv_removal(item: &Item, fields: &[String]) -> Option<String> {
 }
 
 /// A CSV file. It has the columns of [`csv_removal`] only if a record has those cells as its key.
-fn csv_file(fields: &[String], records: &[Record]) -> Vec<u8> {
+fn csv_file(fields: &[String], records: &[&Record]) -> Vec<u8> {
     let names = fields.iter().cloned();
     if records.iter().all(|record| record.key.is_none()) {
         return join_lines(csv_line(names.map(Some)), records);
@@ -99,16 +102,20 @@ fn csv_file(fields: &[String], records: &[Record]) -> Vec<u8> {
     content
 }
 
-fn json_line(item: &Item) -> String {
+fn json_line(item: &Item) -> Vec<u8> {
     if let Some(deletion) = deletion(item) {
-        return format!("{deletion}\n");
+        return format!("{deletion}\n").into_bytes();
     }
     let text = item.text();
-    match serde_json::from_str::<IgnoredAny>(&text) {
-        // In valid JSON, a line break is only white space.
-        Ok(_) => text.replace(['\n', '\r'], " ") + "\n",
-        Err(_) => format!("{}\n", Value::from(&*text)),
+    if serde_json::from_str::<IgnoredAny>(&text).is_err() {
+        return format!("{}\n", Value::from(&*text)).into_bytes();
     }
+
+    // In valid JSON, a line break is only white space.
+    let mut line = Vec::with_capacity(text.len() + 1);
+    line.extend(text.bytes().map(|byte| if matches!(byte, b'\n' | b'\r') { b' ' } else { byte }));
+    line.push(b'\n');
+    line
 }
 
 impl FileLayout {
@@ -162,7 +169,7 @@ impl FileLayout {
         let line = match &self.format {
             Format::JsonLines => json_line(item),
             Format::Csv { fields } => match csv_removal(item, fields) {
-                None => csv_row(item, fields)?,
+                None => csv_row(item, fields)?.into_bytes(),
                 Some(cells) => {
                     let value = Some(csv_line(fields.iter().map(|_| None)).into());
                     return Ok(Record { key: Some(cells.into()), value, ..record });
@@ -188,18 +195,20 @@ impl FileLayout {
     pub(super) fn files(
         &self,
         topic: &str,
-        records: Vec<Record>,
+        records: &[&Record],
         token: u64,
         columns: &mut FileColumns,
     ) -> Result<Vec<OutputFile>, PipeError> {
-        let mut directories: BTreeMap<String, Vec<Record>> = BTreeMap::new();
-        for record in records {
-            let time = Timestamp::from_millisecond(record.time_ms).unwrap_or_default();
-            directories.entry(time.strftime(self.directory).to_string()).or_default().push(record);
+        let mut directories: BTreeMap<String, Vec<&Record>> = BTreeMap::new();
+        let hour = |record: &Record| record.time_ms.div_euclid(HOUR_MS);
+        for run in records.chunk_by(|one, next| hour(one) == hour(next)) {
+            let time = Timestamp::from_millisecond(run[0].time_ms).unwrap_or_default();
+            let directory = time.strftime(self.directory).to_string();
+            directories.entry(directory).or_default().extend_from_slice(run);
         }
 
         let stems = directories.iter().filter_map(|(directory, records)| {
-            let Record { partition, offset, .. } = records.first()?;
+            let Record { partition, offset, .. } = *records.first()?;
             Some(format!("{topic}/{directory}{partition:05}-{offset:020}-{token:016x}"))
         });
         let stems: Vec<String> = stems.collect();
@@ -223,7 +232,7 @@ impl FileLayout {
     }
 }
 
-fn join_lines(header: String, records: &[Record]) -> Vec<u8> {
+fn join_lines(header: String, records: &[&Record]) -> Vec<u8> {
     let mut content = header.into_bytes();
     for line in records.iter().filter_map(|record| record.value.as_ref()) {
         content.extend_from_slice(line);
@@ -240,5 +249,29 @@ mod tests {
         let value = serde_json::json!({ "schema": { "type": "struct" }, "payload": { "id": 1 } });
         let row = csv_row(&Item::new(value, 0), &["id".to_owned()]);
         assert!(matches!(row, Err(UnfitRecord::Wrapped)), "{row:?}");
+    }
+
+    #[test]
+    fn each_record_is_one_line_in_the_directory_of_its_time() {
+        let layout = FileLayout { format: Format::JsonLines, directory: "%Y-%m-%d/%H/" };
+        let record = |(offset, timestamp_ms): (i64, i64)| {
+            let value = keld_pipes::Payload::Bytes(format!("[\r\n{offset}]").into());
+            layout.record(&Item { offset, timestamp_ms, value, ..Item::default() }).unwrap()
+        };
+        let records: Vec<Record> =
+            (0..).zip([0, HOUR_MS - 1, HOUR_MS, 1, -1]).map(record).collect();
+        let records: Vec<&Record> = records.iter().collect();
+
+        let files = layout.files("t", &records, 0, &mut FileColumns::default()).unwrap();
+        let files: Vec<(&str, &str)> = files
+            .iter()
+            .map(|(name, content)| (&name[2..15], std::str::from_utf8(content).unwrap()))
+            .collect();
+        let expected = [
+            ("1969-12-31/23", "[  4]\n"),
+            ("1970-01-01/00", "[  0]\n[  1]\n[  3]\n"),
+            ("1970-01-01/01", "[  2]\n"),
+        ];
+        assert_eq!(files, expected);
     }
 }
