@@ -63,16 +63,20 @@ pub(crate) fn is_integer(number: &Number) -> bool {
 /// A JSON number as a 64-bit float, unless that would change its value.
 pub(crate) fn exact_double(number: &Number) -> Option<f64> {
     let (double, text) = (number.as_f64()?, number.as_str());
-    if is_integer(number) {
-        return (text.len() < 16 || format!("{double:.0}") == text).then_some(double);
+    // A double has room for any 15 significant digits, unless it has underflowed.
+    if text.len() < 16 && double != 0.0 {
+        return Some(double);
     }
-    let digits = text.split(['e', 'E']).next().unwrap_or_default().trim_matches(['-', '0', '.']);
-    let digits = digits.replace('.', "");
+    if is_integer(number) {
+        return (double == 0.0 || format!("{double:.0}") == text).then_some(double);
+    }
+    let mantissa = text.split(['e', 'E']).next().unwrap_or_default().trim_matches(['-', '0', '.']);
+    let digits = || mantissa.bytes().filter(u8::is_ascii_digit);
     // Programs print a double in its shortest form, or rounded to 16 or 17 significant digits.
     let is_printed = |printed: String| {
-        printed.split('e').next().is_some_and(|it| it.replace(['-', '.'], "") == digits)
+        printed.bytes().take_while(|it| *it != b'e').filter(u8::is_ascii_digit).eq(digits())
     };
-    let is_exact = match digits.len() {
+    let is_exact = match digits().count() {
         0 => true,
         1..=15 => double != 0.0,
         length @ 16..=17 => {
@@ -115,6 +119,11 @@ mod tests {
             ("9007199254740993", false),
             ("999999999999999.99", false),
             ("1e-999", false),
+            ("1e999", false),
+            ("0", true),
+            ("-0.0", true),
+            ("-12.25", true),
+            ("-51.248178375505404", true),
         ] {
             assert_eq!(exact_double(&written.parse().expect("a number")).is_some(), fits);
         }
