@@ -17,6 +17,7 @@ use futures_util::future::{BoxFuture, join_all};
 use jiff::fmt::rfc2822::DateTimeParser;
 use keld_env::{Clock, Monotonic};
 use keld_pipes::{Item, Kind, Options, Payload, Setting, SettingType, lossless_text, timestamps};
+use keld_tables::parse_recycling;
 use keld_transport::https::{Endpoint, HttpResponse, Request};
 use keld_types::TopicPartition;
 use serde_json::{Value, json};
@@ -332,7 +333,7 @@ impl HttpSink {
         let request = Request {
             method: "POST",
             head: &head,
-            body: body.as_bytes(),
+            body: &body,
             answer_bytes_max: RESPONSE_BYTES_MAX,
             timeout: self.timeout,
         };
@@ -342,26 +343,22 @@ impl HttpSink {
         }
     }
 
-    fn body(&self, items: &[Item]) -> String {
-        let values = items.iter().map(|item| match &*self.format {
-            "cloudevents" => self.cloud_event(item),
-            _ => deletion(item).unwrap_or_else(|| value(item)),
-        });
-        match &*self.format {
-            "ndjson" => values.map(|value| format!("{value}\n")).collect(),
-            _ => values.collect::<Value>().to_string(),
-        }
+    fn body(&self, items: &[Item]) -> Vec<u8> {
+        json_body(items, self.format == "ndjson", |item, mut spare| match &*self.format {
+            "cloudevents" => self.cloud_event(item, spare["data"].take()),
+            _ => deletion(item).unwrap_or_else(|| recycled_value(item, spare)),
+        })
     }
 
-    fn cloud_event(&self, item: &Item) -> Value {
+    fn cloud_event(&self, item: &Item, spare: Value) -> Value {
         let mut event = json!({
             "specversion": "1.0",
             "id": format!("{}/{}/{}", item.topic, item.partition, self.position(item)),
             "source": format!("keld/{}", self.pipe),
             "type": item.topic,
             "time": timestamps::text(item.timestamp_ms.saturating_mul(1_000_000)),
-            "data": value(item),
         });
+        event["data"] = recycled_value(item, spare);
         if let Some(key) = deleted_key(item) {
             event["deleted"] = true.into();
             event["partitionkey"] = lossless_text(key).into();
@@ -380,13 +377,34 @@ impl HttpSink {
     }
 }
 
+/// Writes `items` as a JSON array or as lines. `convert` gets the JSON of the previous item too.
+fn json_body(items: &[Item], is_ndjson: bool, convert: impl Fn(&Item, Value) -> Value) -> Vec<u8> {
+    let mut body = Vec::from_iter((!is_ndjson).then_some(b'['));
+    let mut json = Value::Null;
+    for (index, item) in items.iter().enumerate() {
+        json = convert(item, json);
+        body.extend((!is_ndjson && index > 0).then_some(b','));
+        serde_json::to_writer(&mut body, &json).expect("writing JSON to memory cannot fail");
+        body.extend(is_ndjson.then_some(b'\n'));
+    }
+    body.extend((!is_ndjson).then_some(b']'));
+    body
+}
+
 /// Returns a record's value as JSON. A value that is not valid JSON becomes a JSON string.
 pub(super) fn value(item: &Item) -> Value {
+    recycled_value(item, Value::Null)
+}
+
+/// Like [`value`], with the memory of `spare`.
+fn recycled_value(item: &Item, spare: Value) -> Value {
     match &item.value {
         Payload::Nothing => Value::Null,
         Payload::Json(value) => value.clone(),
         Payload::Bytes(bytes) => {
-            serde_json::from_slice(bytes).unwrap_or_else(|_| item.text().into_owned().into())
+            // The text of binary data starts with `base64:`, and so is not JSON.
+            let text = lossless_text(bytes);
+            parse_recycling(&text, spare).unwrap_or_else(|| text.into_owned().into())
         }
     }
 }
@@ -477,6 +495,21 @@ mod tests {
             answer.headers.insert("retry-after", header.parse().expect("a header"));
             assert_eq!(retriable(&answer, 1000).retry_after().as_secs(), seconds, "{header}");
         }
+    }
+
+    #[test]
+    fn a_body_has_the_compact_json_of_each_value() {
+        let item =
+            |text: &'static str| Item { value: Payload::Bytes(text.into()), ..Item::default() };
+        let items = [r#"{"a": "x", "b": 1.50}"#, r#"{"a": "y"}"#, "plain"].map(item);
+        let body = |items: &[Item], is_ndjson: bool| {
+            String::from_utf8(json_body(items, is_ndjson, recycled_value)).unwrap()
+        };
+
+        let values = [r#"{"a":"x","b":1.50}"#, r#"{"a":"y"}"#, r#""plain""#];
+        assert_eq!(body(&items, false), format!("[{}]", values.join(",")));
+        assert_eq!(body(&items, true), format!("{}\n", values.join("\n")));
+        assert_eq!([body(&[], false), body(&[], true)], ["[]", ""]);
     }
 
     #[test]
