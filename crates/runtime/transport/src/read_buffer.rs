@@ -83,7 +83,13 @@ impl ReadBuffer {
     /// The caller passes the desired buffer size, which it got from [`target`](Self::target).
     #[inline]
     pub fn room_up_to(&mut self, target: usize) -> (&mut BytesMut, usize) {
-        self.limit = target.saturating_sub(self.buffer.len()).max(1);
+        let desired = target.saturating_sub(self.buffer.len()).max(1);
+        let left = self.buffer.capacity() - self.buffer.len();
+        // While a frame references the allocation, more room needs a new one. The rest will do if
+        // it holds any frame so far, and half a read, so that `burst` does not shrink.
+        let suffices = left >= (self.longest_frame.max(self.wanted) + SPARE_BYTES).max(desired / 2);
+        self.limit = if suffices && !self.buffer.try_reclaim(desired) { left } else { desired };
+
         // Reuses the old allocation if no frame still references it.
         self.buffer.reserve(self.limit);
         (&mut self.buffer, self.limit)
@@ -188,6 +194,22 @@ mod tests {
             assert_eq!(receive.next_frame(100_000_000), Ok(None));
             receive.room();
             assert!(receive.held() <= 4 * receive.filled() + 16 * 1024, "{}", receive.held());
+        }
+    }
+
+    #[test]
+    fn a_frame_that_is_still_in_use_causes_no_new_buffer() {
+        let request = [&100i32.to_be_bytes()[..], &[7; 100][..]].concat();
+        let mut receive = ReadBuffer::default();
+        let start = receive.room().0.as_ptr();
+        for _ in 0..200 {
+            feed(&mut receive, &request);
+            let frame = receive.next_frame(100).unwrap().unwrap();
+            assert_eq!(frame.as_ptr(), start.wrapping_add(FRAME_LENGTH_BYTES));
+
+            let (buffer, limit) = receive.room();
+            assert_eq!(buffer.as_ptr(), start.wrapping_add(request.len()));
+            assert_eq!(limit, buffer.capacity());
         }
     }
 
