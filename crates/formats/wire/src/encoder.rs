@@ -79,6 +79,9 @@ impl Encoder {
     /// Returns the encoded message as one buffer. Fails if any of its records are file ranges
     /// instead of bytes in memory.
     pub fn finish_bytes(self) -> Result<Bytes, EncodeError> {
+        if self.parts.is_empty() {
+            return Ok(self.buffer.freeze());
+        }
         self.finish().to_bytes().ok_or(EncodeError::External)
     }
 

@@ -5,9 +5,9 @@ use keld_wire::messages::fetch_response::{FetchableTopicResponse, PartitionData}
 use keld_wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use keld_wire::messages::{ApiVersionsRequest, ApiVersionsResponse, FetchResponse, ProduceRequest};
 use keld_wire::{
-    ApiKey, DecodeError, Decoder, EncodeError, EncodedPart, FrameError, Records, RecordsPart,
-    Request, RequestPreamble, Response, encode_message, encode_request, encode_response,
-    frame_length, parse_request, parse_response,
+    ApiKey, DecodeError, Decoder, EncodeError, EncodedPart, Encoder, FrameError, Records,
+    RecordsPart, Request, RequestPreamble, Response, encode_message, encode_request,
+    encode_response, frame_length, parse_request, parse_response,
 };
 
 /// Returns a Kafka protocol frame without its length prefix.
@@ -119,6 +119,21 @@ fn records_are_sliced_not_copied() {
     assert_eq!(read, records);
     let inside = frame.as_ptr_range();
     assert!(inside.contains(&read.as_ptr()));
+}
+
+#[test]
+fn one_buffer_has_the_same_bytes_as_the_parts() {
+    let in_memory = |length: usize| RecordsPart::Bytes(Bytes::from(vec![7; length]));
+    let external = RecordsPart::External { handle: 1, length: 9 };
+    for part in [in_memory(0), in_memory(3), in_memory(3000), external] {
+        let encode = || {
+            let mut out = Encoder::new();
+            out.records(&Records::from(part.clone()), true, "records").expect("valid");
+            out.i8(1);
+            out
+        };
+        assert_eq!(encode().finish_bytes().ok(), encode().finish().to_bytes());
+    }
 }
 
 fn produce(records: Records) -> ProduceRequest {
