@@ -76,7 +76,8 @@ impl PartitionLog {
         }
 
         let position = position + u64::from(length);
-        self.unsynced.kept = Some(KeptAppends { lease: entry.lease, position, bytes: Vec::new() });
+        let bytes = kept.map(KeptAppends::into_empty_buffer).unwrap_or_default();
+        self.unsynced.kept = Some(KeptAppends { lease: entry.lease, position, bytes });
         self.unsynced.journaled_end = Some((self.log_end, self.truncations));
         true
     }

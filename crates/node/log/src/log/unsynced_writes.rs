@@ -10,6 +10,9 @@ use std::sync::Arc;
 /// as the system call that reads them back.
 const KEPT_BYTES_MAX: u64 = 8 << 10;
 
+/// The largest buffer of kept bytes that a log reuses. An idle log still holds it.
+const REUSED_BYTES_MAX: usize = 1 << 10;
+
 /// Tracks which of a log's writes have not been synced to disk yet.
 #[derive(Debug, Default)]
 pub(super) struct Unsynced {
@@ -115,6 +118,14 @@ impl Unsynced {
     }
 }
 
+impl KeptAppends {
+    /// Returns an empty buffer for the next appends, which is this one if it is small.
+    pub(super) fn into_empty_buffer(mut self) -> Vec<u8> {
+        self.bytes.clear();
+        if self.bytes.capacity() <= REUSED_BYTES_MAX { self.bytes } else { Vec::new() }
+    }
+}
+
 impl ChangeCounter {
     pub(super) fn are_synced(&self) -> bool {
         self.synced == self.made
@@ -134,5 +145,19 @@ impl ChangeCounter {
 impl DirEntrySync {
     pub(super) fn are_synced(&self) -> bool {
         self.inside.are_synced() && !self.is_own_unsynced
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_small_buffer_of_kept_bytes_is_reused() {
+        for (length, capacity) in [(100, 100), (REUSED_BYTES_MAX + 1, 0)] {
+            let kept = KeptAppends { lease: LeaseId(1), position: 0, bytes: vec![7; length] };
+            let buffer = kept.into_empty_buffer();
+            assert_eq!((buffer.len(), buffer.capacity()), (0, capacity));
+        }
     }
 }
