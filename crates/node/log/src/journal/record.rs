@@ -119,7 +119,8 @@ impl RecordBuilder {
         if self.start + size <= self.buffer.len() {
             return;
         }
-        let mut buffer = BytesMut::zeroed(size.next_power_of_two() + DIRECT_BLOCK_BYTES);
+        // A split buffer keeps its reference count when it is lent, instead of allocating one.
+        let mut buffer = BytesMut::zeroed(size.next_power_of_two() + DIRECT_BLOCK_BYTES).split();
         let start = aligned_start(&buffer);
         let used = HEADER_BYTES + self.data_bytes;
         if let Some(old) = self.buffer.get(self.start..self.start + used) {
@@ -174,5 +175,38 @@ impl<'a> Record<'a> {
     /// Returns the copied entries of earlier records, which were durable before this one began.
     pub(super) fn previous_entries(&self) -> impl Iterator<Item = Entry> + use<'a> {
         Entry::decode_all(self.previous_table)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::journal::lease::LeaseId;
+    use keld_types::Offset;
+
+    fn build(builder: &mut RecordBuilder, byte: u8) -> Bytes {
+        let offset = Offset::ZERO;
+        let entry =
+            Entry { lease: LeaseId(1), base: offset, position: 0, end: offset, length: 3, crc: 0 };
+        builder.begin(&mut Vec::new());
+        assert!(builder.add(entry, |data| {
+            data.fill(byte);
+            true
+        }));
+        builder.finish().0
+    }
+
+    #[test]
+    fn the_buffer_is_reused_unless_its_record_is_in_flight() {
+        let mut builder = RecordBuilder::default();
+        let address = build(&mut builder, 1).as_ptr();
+        builder.begin(&mut Vec::new());
+        assert!(!builder.buffer.is_empty());
+
+        let in_flight = build(&mut builder, 2);
+        assert_eq!(in_flight.as_ptr(), address);
+
+        let next = build(&mut builder, 3);
+        assert_eq!((in_flight[HEADER_BYTES], next[HEADER_BYTES]), (2, 3));
     }
 }
