@@ -353,7 +353,7 @@ impl Committer {
         if let Some(shared) = self.journal() {
             if let Some(linger_time) = self.journal_linger(shared) {
                 let all_came = self.wait(self.env.clock.monotonic() + linger_time);
-                shared.linger.lock().note_wait(all_came);
+                shared.policies.lock().linger.note_wait(all_came);
             }
             self.run_journal_round(shared);
             return true;

@@ -20,22 +20,30 @@ use std::time::Duration;
 pub(super) struct SharedJournal {
     env: Env,
     pub(super) journal: Arc<Journal>,
-    pub(super) worker_choice: Mutex<WorkerChoice>,
+    /// The lock of a queue or a partition must not be taken while this one is held.
+    pub(super) policies: Mutex<JournalPolicies>,
     /// Whether the node has another log directory. An append to that could block a worker, and this
     /// directory's round with it.
     has_several_dirs: Arc<AtomicBool>,
-    cost: Mutex<WriteCost>,
-    bypass: Mutex<JournalBypass>,
-    pub(super) linger: Mutex<JournalLinger>,
-    pub(super) overlap: Mutex<OverlapPolicy>,
     /// A copy of [`OverlapPolicy::is_active`], so that an append on a fast disk takes no lock for it.
     pub(super) may_overlap: AtomicBool,
     device: Option<Arc<Device>>,
-    /// The most bytes of one log that a round writes to the journal. From `cost` and `bypass`.
+    /// The most bytes of one log that a round writes to the journal. From `policies`.
     entry_bytes_max: AtomicU32,
     /// Whether a log has qualified for the journal since the last background sync was scheduled.
     is_in_use: AtomicBool,
     checkpoints: Arc<Checkpoints>,
+}
+
+/// The decisions that follow from the journal's recent writes. Each write updates all of them, so
+/// they share a lock.
+#[derive(Debug, Default)]
+pub(super) struct JournalPolicies {
+    cost: WriteCost,
+    bypass: JournalBypass,
+    pub(super) worker_choice: WorkerChoice,
+    pub(super) linger: JournalLinger,
+    pub(super) overlap: OverlapPolicy,
 }
 
 /// Whether a group committer syncs segment files or writes the journal. Each variant also refers to
@@ -68,8 +76,10 @@ impl Committer {
 
     /// How long the next journal round should wait for the appends that it expects, if at all.
     pub(super) fn journal_linger(&self, shared: &SharedJournal) -> Option<Duration> {
-        let linger_time = shared.linger.lock().linger_time()?;
-        let is_idle = shared.overlap.lock().oldest_write().is_none();
+        let policies = shared.policies.lock();
+        let linger_time = policies.linger.linger_time()?;
+        let is_idle = policies.overlap.oldest_write().is_none();
+        drop(policies);
         (is_idle && !self.queue.lock().is_complete()).then_some(linger_time)
     }
 
@@ -89,7 +99,7 @@ impl Committer {
 
         let begun = self.env.clock.monotonic();
         let bytes = record.bytes();
-        let started = (bytes > 0).then(|| shared.overlap.lock().note_start(begun, bytes));
+        let started = (bytes > 0).then(|| shared.policies.lock().overlap.note_start(begun, bytes));
         JournalRound { record, begun, started, partitions }
     }
 
@@ -119,19 +129,15 @@ impl SharedJournal {
         checkpoint_period: Duration,
         has_several_dirs: Arc<AtomicBool>,
     ) {
-        let cost = WriteCost::default();
+        let policies = JournalPolicies::default();
         let shared = Arc::new(Self {
             env: segments.env.clone(),
             checkpoints: Checkpoints::new(&segments.env, &journal, checkpoint_period),
             journal,
-            entry_bytes_max: AtomicU32::new(cost.entry_bytes_max()),
-            worker_choice: Mutex::default(),
+            entry_bytes_max: AtomicU32::new(policies.entry_bytes_max()),
+            policies: Mutex::new(policies),
             has_several_dirs,
-            cost: Mutex::new(cost),
             is_in_use: AtomicBool::new(false),
-            bypass: Mutex::default(),
-            linger: Mutex::default(),
-            overlap: Mutex::default(),
             may_overlap: AtomicBool::new(false),
             device: segments.volume.as_ref().and_then(|volume| volume.device()).cloned(),
         });
@@ -144,7 +150,7 @@ impl SharedJournal {
     /// Whether the next round may run on a worker thread.
     pub(super) fn allows_worker(&self) -> bool {
         !self.has_several_dirs.load(Ordering::Relaxed)
-            && self.worker_choice.lock().is_allowed(self.env.clock.monotonic())
+            && self.policies.lock().worker_choice.is_allowed(self.env.clock.monotonic())
     }
 
     /// Records the end of a round's write, which has the bytes of a number of `logs`.
@@ -155,25 +161,31 @@ impl SharedJournal {
 
         let now = self.env.clock.monotonic();
         let latency = now - begun;
-        self.cost.lock().note_write(bytes, latency);
-        self.worker_choice.lock().note_write(begun, bytes);
-        self.linger.lock().note_write(bytes, latency);
-        self.update_bypass(|bypass| bypass.note_record(now, bytes, logs, latency));
         if let Some(device) = &self.device {
             device.note_write(latency);
         }
 
-        let mut overlap = self.overlap.lock();
-        overlap.note_end(started, latency);
-        self.may_overlap.store(overlap.is_active(), Ordering::Relaxed);
+        let mut policies = self.policies.lock();
+        policies.cost.note_write(bytes, latency);
+        policies.bypass.note_record(now, bytes, logs, latency);
+        policies.worker_choice.note_write(begun, bytes);
+        policies.linger.note_write(bytes, latency);
+        policies.overlap.note_end(started, latency);
+        self.entry_bytes_max.store(policies.entry_bytes_max(), Ordering::Relaxed);
+        self.may_overlap.store(policies.overlap.is_active(), Ordering::Relaxed);
     }
 
-    fn update_bypass(&self, update: impl FnOnce(&mut JournalBypass)) {
-        let mut bypass = self.bypass.lock();
-        update(&mut bypass);
-        let bytes_max =
-            bypass.entry_bytes_max().unwrap_or_else(|| self.cost.lock().entry_bytes_max());
-        self.entry_bytes_max.store(bytes_max, Ordering::Relaxed);
+    fn note_segment_sync(&self, bytes: u32) {
+        let now = self.env.clock.monotonic();
+        let mut policies = self.policies.lock();
+        policies.bypass.note_segment_sync(now, bytes.into());
+        self.entry_bytes_max.store(policies.entry_bytes_max(), Ordering::Relaxed);
+    }
+}
+
+impl JournalPolicies {
+    fn entry_bytes_max(&self) -> u32 {
+        self.bypass.entry_bytes_max().unwrap_or_else(|| self.cost.entry_bytes_max())
     }
 }
 
@@ -193,7 +205,7 @@ impl CommitterRole {
 
     /// Whether larger appends bypass the journal, because the disk is saturated.
     pub(super) fn is_bypassing(&self) -> bool {
-        self.shared().bypass.lock().entry_bytes_max().is_some()
+        self.shared().policies.lock().bypass.entry_bytes_max().is_some()
     }
 
     /// Adds a log to the journal record, or hands it to the committer that syncs segments.
@@ -221,8 +233,7 @@ impl CommitterRole {
         let bytes = log.journal_bytes()?;
         let writer = self.admit(log, bytes).filter(|_| !was_handed_over);
         if writer.is_none() {
-            let now = self.shared().env.clock.monotonic();
-            self.shared().update_bypass(|bypass| bypass.note_segment_sync(now, bytes.into()));
+            self.shared().note_segment_sync(bytes);
         }
         writer
     }

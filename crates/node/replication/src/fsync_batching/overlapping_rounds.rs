@@ -24,7 +24,7 @@ impl Committer {
         let bytes = u64::try_from(queue.demand.bytes).unwrap_or(u64::MAX);
         drop(queue);
         let Some(shared) = self.journal().filter(|_| is_wanted) else { return };
-        if !shared.overlap.lock().claim_round(self.env.clock.monotonic(), bytes) {
+        if !shared.policies.lock().overlap.claim_round(self.env.clock.monotonic(), bytes) {
             return;
         }
 
@@ -54,7 +54,7 @@ impl Committer {
 
     fn end_overlap(self: Arc<Self>) {
         if let Some(shared) = self.journal() {
-            shared.overlap.lock().release_round();
+            shared.policies.lock().overlap.release_round();
         }
         self.overlap_if_due(self.queue.lock());
     }

@@ -18,7 +18,7 @@ impl GroupCommitters {
 
 impl Committer {
     fn running_round(&self) -> Option<Monotonic> {
-        let write = self.journal().and_then(|shared| shared.overlap.lock().oldest_write());
+        let write = self.journal().and_then(|shared| shared.policies.lock().overlap.oldest_write());
         let queue = self.queue.lock();
         write.or((queue.phase == Phase::Running).then_some(queue.last_round))
     }

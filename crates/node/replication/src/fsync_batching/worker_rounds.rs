@@ -41,7 +41,7 @@ impl Committer {
         let result = match write {
             Some(write) => write.await,
             None => {
-                shared.worker_choice.lock().note_refusal(round.begun);
+                shared.policies.lock().worker_choice.note_refusal(round.begun);
                 Err(io::ErrorKind::WouldBlock.into())
             }
         };
