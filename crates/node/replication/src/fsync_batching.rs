@@ -46,6 +46,7 @@ use linger::Linger;
 use overlap_policy::WRITES_MAX;
 use parking_lot::{Mutex, MutexGuard};
 use segment_syncs::{SYNC_THREADS_MAX, SyncCosts};
+use smallvec::SmallVec;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -57,6 +58,9 @@ use std::time::Duration;
 /// sync also starts once `LAZY_BYTES` bytes have been appended.
 const LAZY_DELAY: Duration = Duration::from_millis(5);
 const LAZY_BYTES: usize = 1 << 20;
+
+/// A list with an item for each partition of a round. A round of one or two allocates nothing.
+type RoundList<T> = SmallVec<T, 2>;
 
 /// A partition as a group commit round sees it.
 pub(crate) trait Participant: Send + Sync + std::fmt::Debug {
@@ -99,7 +103,7 @@ pub(crate) struct Committer {
 
 #[derive(Debug, Default)]
 struct Queue {
-    waiting: Vec<Arc<dyn Participant>>,
+    waiting: RoundList<Arc<dyn Participant>>,
     /// The number and size of the appends that are queued for the next group commit round.
     demand: CommitDemand,
     /// The number of appends expected in the next group commit round: those of the last round plus
@@ -144,7 +148,7 @@ pub(crate) struct RoundPlan<'a, 'j> {
 
 /// The partitions of a round, once each has added its log.
 struct PreparedRound {
-    journaled: Vec<(Arc<dyn Participant>, JournaledFlush)>,
+    journaled: RoundList<(Arc<dyn Participant>, JournaledFlush)>,
     jobs: Vec<(Arc<dyn Participant>, FlushJob)>,
     appends: usize,
 }
@@ -371,7 +375,8 @@ impl Committer {
             (std::mem::take(&mut queue.waiting), std::mem::take(&mut queue.demand))
         };
         let mut plan = RoundPlan { committer: self, record };
-        let (mut journaled, mut jobs, mut handed_over) = (Vec::new(), Vec::new(), Vec::new());
+        let mut journaled = RoundList::new();
+        let (mut jobs, mut handed_over) = (Vec::new(), Vec::new());
         for partition in partitions {
             match partition.prepare_commit(&mut plan) {
                 Some(PreparedFlush::Journaled(flush)) => journaled.push((partition, flush)),
@@ -426,18 +431,19 @@ impl Committer {
     }
 
     /// Ends a round of disk syncs (group commit): applies each partition's sync result, then wakes
-    /// the requests that waited for the syncs.
+    /// the requests that waited for the syncs. All syncs must have ended before the call.
     fn complete(
         &self,
-        outcomes: Vec<(Arc<dyn Participant>, FlushOutcome)>,
+        outcomes: impl IntoIterator<Item = (Arc<dyn Participant>, FlushOutcome)>,
         appends: usize,
         begun: Monotonic,
     ) {
         let now_ms = self.env.clock.wall_ms();
         let mut woken: Vec<Waker> = Vec::new();
-        let has_synced = !outcomes.is_empty();
+        let mut has_synced = false;
         for (partition, outcome) in outcomes {
             partition.complete_commit(outcome, now_ms, &mut woken);
+            has_synced = true;
         }
         let now = self.env.clock.monotonic();
         if has_synced {

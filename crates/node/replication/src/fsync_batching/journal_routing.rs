@@ -115,7 +115,7 @@ impl Committer {
         shared.note_write(started, partitions.journaled.len());
 
         let done = |(partition, flush): (_, JournaledFlush)| (partition, flush.finish(&result));
-        let outcomes = partitions.journaled.into_iter().map(done).collect();
+        let outcomes = partitions.journaled.into_iter().map(done);
         self.complete(outcomes, partitions.appends, begun);
     }
 }

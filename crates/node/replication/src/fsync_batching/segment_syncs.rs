@@ -83,13 +83,13 @@ impl Committer {
             let done = |(partition, job): (Arc<dyn Participant>, FlushJob)| {
                 (partition, job.synced_with_volume(&result))
             };
-            self.complete(jobs.into_iter().map(done).collect(), appends, begun);
+            self.complete(jobs.into_iter().map(done).collect::<Vec<_>>(), appends, begun);
             return true;
         }
         let threads = jobs.len().min(SYNC_THREADS_MAX);
         if threads <= 1 {
             let done = |(partition, job): (Arc<dyn Participant>, FlushJob)| (partition, job.run());
-            self.complete(jobs.into_iter().map(done).collect(), appends, begun);
+            self.complete(jobs.into_iter().map(done).collect::<Vec<_>>(), appends, begun);
             return true;
         }
         let mut parts: Vec<SyncShard> = Vec::new();
@@ -173,7 +173,7 @@ impl Round {
         let committer = &self.committer;
         committer.costs.lock().note_each(committer.env.clock.monotonic() - self.begun, self.syncs);
         let outcomes = |part: &Mutex<SyncShard>| std::mem::take(&mut part.lock().outcomes);
-        let outcomes = self.parts.iter().flat_map(outcomes).collect();
+        let outcomes: Vec<_> = self.parts.iter().flat_map(outcomes).collect();
         committer.complete(outcomes, self.appends, self.begun);
         true
     }
