@@ -2,13 +2,14 @@
 //!
 //! A task awaits the future that a `prepare_` method returns, if any, and then appends as usual.
 
-use crate::partition::{AckPolicy, Partition};
+use crate::partition::Partition;
 use crate::partition_state::{Role, State};
 use keld_env::{BoxFuture, ThreadPool};
 use keld_log::{AppendPreparation, PartitionLog};
 use keld_record::{BatchHeader, CompressionTarget, TimestampType};
 use keld_types::LeaderEpoch;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 /// The preparations that run on one disk at a time. Each makes a few small reads in a row.
 const THREADS_MAX: usize = 8;
@@ -47,11 +48,15 @@ impl Partition {
     /// Prepares the active segment's roll in the background. A writer that cannot await a preparation
     /// calls this after its appends.
     pub fn prepare_roll(self: &Arc<Self>) {
-        let mut state = self.locked();
         // A group commit syncs the directories too.
-        let needs_sync = state.settings.ack_policy != AckPolicy::Durable;
-        let log = state.log.as_mut().filter(|_| needs_sync);
-        let Some(preparation) = log.and_then(PartitionLog::prepare_roll) else { return };
+        if self.is_durable.load(Ordering::Relaxed) {
+            return;
+        }
+
+        let mut state = self.locked();
+        let Some(preparation) = state.log.as_mut().and_then(PartitionLog::prepare_roll) else {
+            return;
+        };
         drop(state);
 
         self.env.spawn.spawn("roll", self.run_preparation(preparation));

@@ -17,6 +17,7 @@ use keld_types::{
 };
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
 pub use crate::settings::{AckPolicy, Mirror, Settings};
@@ -37,6 +38,8 @@ pub struct Partition {
     state: Mutex<State>,
     /// Notified when a truncation has returned the log.
     pub(crate) reattached: Condvar,
+    /// Whether the settings have [`AckPolicy::Durable`], so that `prepare_roll` needs no lock.
+    pub(crate) is_durable: AtomicBool,
 }
 
 /// The local replica's role after it has applied the partition's latest metadata (leader, epochs
@@ -76,6 +79,7 @@ impl Partition {
             log.set_config(settings.log_config());
         }
         let committer = log.as_ref().map(|log| committers.of(log.log_dir()));
+        let is_durable = AtomicBool::new(settings.ack_policy == AckPolicy::Durable);
         let state = State {
             partition: topic_partition.clone(),
             local,
@@ -123,6 +127,7 @@ impl Partition {
             topic_id,
             state: Mutex::new(state),
             reattached: Condvar::new(),
+            is_durable,
         })
     }
 
@@ -349,6 +354,7 @@ impl Partition {
         settings.log.replicated |= state.settings.log.replicated;
         let config = settings.log_config();
         let (was_mirror, is_mirror) = (state.settings.mirror.is_some(), settings.mirror.is_some());
+        self.is_durable.store(settings.ack_policy == AckPolicy::Durable, Ordering::Relaxed);
         state.settings = Arc::new(settings);
         if was_mirror != is_mirror
             && let (Role::Leader(leadership), Some(log)) = (&state.role, &state.log)

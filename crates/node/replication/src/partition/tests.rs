@@ -435,6 +435,25 @@ fn a_durable_topic_advances_the_high_watermark_only_after_a_flush() {
 }
 
 #[test]
+fn a_roll_is_prepared_unless_the_topic_is_durable_now() {
+    let appended = settings(i64::MAX, 1);
+    for (before, after) in [(durable_settings(), appended.clone()), (appended, durable_settings())]
+    {
+        let is_durable = after.ack_policy == AckPolicy::Durable;
+        let world = world(before);
+        let partition = &world.partition;
+        partition.apply(&registration(1, 0, 0, &[1]));
+        partition.configure(after);
+        append(partition, &batch(&[NOW])).unwrap();
+
+        partition.prepare_roll();
+
+        let is_unprepared = partition.with_log(|log| log.prepare_roll().is_some());
+        assert_eq!(is_unprepared, Some(is_durable));
+    }
+}
+
+#[test]
 fn a_durability_mode_change_takes_effect_immediately() {
     let world = world(durable_settings());
     let partition = Arc::clone(&world.partition);
