@@ -17,7 +17,7 @@ use crate::external_registry::ExternalRegistry;
 use crate::metadata::{ClusterMetadata, PartitionMetadata, TopicMetadata};
 use crate::outage_policy::OutagePolicy;
 use confirmed_ends::ConfirmedEnd;
-use connection_pool::{Outage, Slot};
+use connection_pool::{ConnectionGuard, Outage, Slot};
 pub(crate) use coordinators::CoordinatorKey;
 use freshness::Freshness;
 pub(crate) use freshness::{CachePart, Topics};
@@ -45,6 +45,8 @@ const RELIABLE_EPOCHS_VERSION: i16 = 9;
 pub struct Client {
     inner: Arc<Inner>,
     lane: u32,
+    /// Set by `separate_until_dropped`.
+    _guard: Option<Arc<ConnectionGuard>>,
     /// A lock that keeps requests in order. It is held while a newly opened broker connection is
     /// handed to the requests that waited for it, so that a newer request cannot be sent first. See
     /// `in_order`.
@@ -149,6 +151,7 @@ impl Client {
                 }),
             }),
             lane: 0,
+            _guard: None,
             handover: Arc::default(),
             schema_registry: None,
             heartbeat_client: None,
@@ -164,7 +167,7 @@ impl Client {
     #[must_use]
     pub fn separate(&self) -> Self {
         let lane = self.inner.lanes.fetch_add(1, Ordering::Relaxed);
-        Self { lane, handover: Arc::default(), ..self.clone() }
+        Self { lane, _guard: None, handover: Arc::default(), ..self.clone() }
     }
 
     /// Sends the heartbeats of this client's classic consumer groups over the connections of

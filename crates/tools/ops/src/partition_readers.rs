@@ -1,6 +1,6 @@
 //! Lends connections to commands that read many partitions, a few at a time.
 //!
-//! [`SharedLog::new`] opens connections for one partition, which stay open as long as the client.
+//! [`SharedLog::new`] would open new connections for each partition.
 
 use keld_client::{Client, SharedLog};
 use keld_types::TopicPartition;

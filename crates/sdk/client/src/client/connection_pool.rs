@@ -15,6 +15,7 @@ use keld_wire::ApiKey;
 use std::collections::VecDeque;
 use std::future::{Future, poll_fn};
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
@@ -48,6 +49,18 @@ pub(super) struct Outage {
     is_logged: bool,
 }
 
+/// Removes the connections of one [`Client::separate`] client from the pool when it is dropped.
+///
+/// The task that opens a connection holds the guard too, so none is being opened by then.
+#[derive(Debug)]
+pub(super) struct ConnectionGuard(Client);
+
+impl Drop for ConnectionGuard {
+    fn drop(&mut self) {
+        self.0.inner.slots.lock().retain(|(_, lane), _| *lane != self.0.lane);
+    }
+}
+
 impl Client {
     /// Closes the connections of this client, and of its producers, consumers and
     /// [`separate`](Self::separate) clients. Requests in flight complete, and the next request opens
@@ -56,11 +69,12 @@ impl Client {
         self.inner.slots.lock().retain(|_, slot| matches!(slot, Slot::Connecting(_)));
     }
 
-    /// Like [`close_connections`](Self::close_connections), but only for the connections of this
-    /// [`separate`](Self::separate) client and its clones.
-    pub(crate) fn close_own_connections(&self) {
-        let mut slots = self.inner.slots.lock();
-        slots.retain(|(_, lane), slot| *lane != self.lane || matches!(slot, Slot::Connecting(_)));
+    /// Like [`separate`](Self::separate), but the connections close when the last clone of the
+    /// returned client is dropped. The shared pool would otherwise keep them open.
+    pub(crate) fn separate_until_dropped(&self) -> Self {
+        let client = self.separate();
+        let guard = Arc::new(ConnectionGuard(client.clone()));
+        Self { _guard: Some(guard), ..client }
     }
 
     /// Runs `task`, a future that sends several requests without awaiting each response, and

@@ -90,19 +90,11 @@ pub(super) struct Fetches {
     returned: VecDeque<CompletedFetch>,
 }
 
-impl Drop for Fetches {
-    fn drop(&mut self) {
-        // No other handle uses these connections, but the shared pool would keep them open.
-        self.primary.close_own_connections();
-        self.secondary.close_own_connections();
-    }
-}
-
 impl Fetches {
     pub(super) fn new(client: &Client) -> Self {
         Self {
-            primary: client.separate(),
-            secondary: client.separate(),
+            primary: client.separate_until_dropped(),
+            secondary: client.separate_until_dropped(),
             in_flight: Mutex::new(FuturesUnordered::new()),
             asked: BTreeMap::new(),
             returned: VecDeque::new(),

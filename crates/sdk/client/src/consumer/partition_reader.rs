@@ -121,10 +121,11 @@ impl Fetched {
 }
 
 impl SharedLog {
-    /// Creates a handle for reading and appending to `partition`. It opens its own connections, and
-    /// each read returns up to 8 MiB.
+    /// Creates a handle for reading and appending to `partition`. It opens its own connections,
+    /// which close when its last clone is dropped. Each read returns up to 8 MiB.
     pub fn new(client: &Client, partition: TopicPartition) -> Self {
-        let (reader, writer) = (client.separate(), client.separate());
+        let reader = client.separate_until_dropped();
+        let writer = client.separate_until_dropped();
         Self { reader, writer, partition, read_bytes_max: READ_BYTES_MAX }
     }
 

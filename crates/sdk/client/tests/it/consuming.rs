@@ -4,7 +4,7 @@ use crate::connecting::config;
 use crate::fake_broker::FakeBroker;
 use keld_client::{
     Assignor, Client, ClientError, Consumer, ConsumerConfig, OffsetReset, OffsetSpec,
-    RebalanceEvent,
+    RebalanceEvent, SharedLog,
 };
 use keld_env::sim::{Process, Simulation};
 use keld_record::{BatchBuilder, Compression};
@@ -406,4 +406,25 @@ fn a_dropped_consumer_closes_its_fetch_connections() {
     let (before, after) = counts.expect("ends");
     assert!(before > 0);
     assert_eq!(after, 0);
+}
+
+#[test]
+fn the_last_clone_of_a_shared_log_closes_its_connections() {
+    let (simulation, broker, _broker_process, process) = world(1, 3);
+    let env = process.env().clone();
+    let counts = simulation.run(&process, async move {
+        let client = Client::connect(env.clone(), config()).await.expect("the broker is there");
+        let log = SharedLog::new(&client, tp(0));
+        log.read(Offset::new(0), Duration::ZERO).await.expect("readable");
+
+        let mut counts = Vec::new();
+        for handle in [log.clone(), log] {
+            drop(handle);
+            // Simulated time, in which the broker sees a connection close.
+            env.clock.sleep_until(env.clock.monotonic() + Duration::from_secs(5)).await;
+            counts.push(std::sync::Arc::strong_count(&broker.state().fetch_connections) - 1);
+        }
+        counts
+    });
+    assert_eq!(counts.expect("ends"), [1, 0]);
 }
