@@ -36,7 +36,17 @@ impl Controller {
         request: &CreateAclsRequest,
         context: &mut DecideContext<'_>,
     ) -> Decision {
-        let mut known: BTreeSet<Acl> = image.acls.values().filter_map(Acl::from_record).collect();
+        let keys: BTreeSet<(&str, &str)> = request
+            .creations
+            .iter()
+            .map(|it| (it.principal.as_str(), it.resource_name.as_str()))
+            .collect();
+        let mut known: BTreeSet<Acl> = image
+            .acls
+            .values()
+            .filter(|it| keys.contains(&(it.principal.as_str(), it.resource_name.as_str())))
+            .filter_map(Acl::from_record)
+            .collect();
         let mut ids: BTreeSet<Uuid> = BTreeSet::new();
         let mut records = Vec::new();
         let mut results = Vec::with_capacity(request.creations.len());
@@ -77,9 +87,15 @@ impl Controller {
         image: &ClusterImage,
         request: &DeleteAclsRequest,
     ) -> Decision {
+        // `None` if a filter matches any principal.
+        let principals: Option<BTreeSet<&str>> =
+            request.filters.iter().map(|it| it.principal_filter.as_deref()).collect();
         let known: BTreeMap<Acl, Uuid> = image
             .acls
             .iter()
+            .filter(|(_, it)| {
+                principals.as_ref().is_none_or(|all| all.contains(it.principal.as_str()))
+            })
             .filter_map(|(id, record)| Some((Acl::from_record(record)?, *id)))
             .collect();
         let mut gone: BTreeSet<Uuid> = BTreeSet::new();

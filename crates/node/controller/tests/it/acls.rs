@@ -66,3 +66,18 @@ fn a_denial_stays_when_other_entries_of_its_resource_are_deleted() {
     let left: Vec<Acl> = cluster.image.acls.values().filter_map(Acl::from_record).collect();
     assert_eq!(left, [denial]);
 }
+
+#[test]
+fn a_filter_without_a_principal_matches_all_beside_one_that_names_a_principal() {
+    let anna = acl("a", AclOperation::Read);
+    let bob = Acl { principal: "User:bob".to_owned(), ..anna.clone() };
+    for (filters, left) in
+        [(vec![AclFilter::just(&anna)], 1), (vec![AclFilter::just(&anna), AclFilter::ALL], 0)]
+    {
+        let mut cluster = Cluster::empty(false, &[]);
+        create(&mut cluster, &[anna.clone(), bob.clone()]);
+        let filters = filters.iter().map(AclFilter::to_deletion).collect();
+        cluster.decide(Command::DeleteAcls(DeleteAclsRequest { filters, ..Default::default() }));
+        assert_eq!(cluster.image.acls.len(), left);
+    }
+}
