@@ -30,7 +30,9 @@ pub fn definition(scope: Scope, name: &str) -> Option<&'static Definition> {
 /// Returns the definitions of all config options for the resource type `scope`. Kafka's options
 /// come before Keld's own, each sorted by name.
 pub fn definitions_of(scope: Scope) -> impl Iterator<Item = &'static Definition> {
-    DEFINITIONS.iter().filter(move |row| row.scope == scope)
+    // The table is sorted by scope.
+    let start = DEFINITIONS.partition_point(|row| row.scope < scope);
+    DEFINITIONS[start..].iter().take_while(move |row| row.scope == scope)
 }
 
 fn parse(line: &'static str) -> Option<Definition> {
@@ -131,5 +133,10 @@ mod tests {
             let value = value.transpose().expect("a default parses");
             assert_eq!(row.validator.check(row.name, value.as_ref()), Ok(()), "{}", row.name);
         }
+    }
+
+    #[test]
+    fn the_table_is_sorted_by_scope() {
+        assert!(DEFINITIONS.iter().map(|row| row.scope).is_sorted());
     }
 }
