@@ -15,8 +15,9 @@ const RENAMES_MAX: usize = 32;
 #[derive(Clone, Debug, Default)]
 pub struct TopicHistory {
     origins: BTreeMap<TopicId, Origins>,
-    /// The known IDs, by the first half of each ID that renames or an undelete derive from them.
-    predecessors: BTreeMap<u64, Vec<TopicId>>,
+    /// The known IDs, by the first half of each ID that renames or an undelete derive from them,
+    /// and then in the order in which they were added.
+    predecessors: BTreeMap<(u64, usize), TopicId>,
 }
 
 /// A topic that has some of another topic's records, at the same offsets.
@@ -62,7 +63,7 @@ impl TopicHistory {
         let renamed = std::iter::successors(Some(id), |id| Some(id.after_rename()));
         for later in renamed.take(RENAMES_MAX) {
             let half = later.continuation(Uuid::ZERO).uuid().most_significant();
-            self.predecessors.entry(half).or_default().push(id);
+            self.predecessors.insert((half, self.origins.len()), id);
         }
     }
 
@@ -87,8 +88,8 @@ impl TopicHistory {
                 continue;
             }
 
-            let renamed = self.predecessors.get(&topic.id.uuid().most_significant());
-            for earlier in renamed.into_iter().flatten() {
+            let half = topic.id.uuid().most_significant();
+            for (_, earlier) in self.predecessors.range((half, 0)..=(half, usize::MAX)) {
                 queue.push_front(RelatedTopic { id: *earlier, ..topic.clone() });
             }
             let mut earlier = topic.clone();
