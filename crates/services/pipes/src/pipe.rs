@@ -436,7 +436,7 @@ impl Pipe {
             kept: chosen.kept.clone(),
             secrets: Vec::new(),
         };
-        pipe.check_loops(&[]).map(|()| pipe)
+        pipe.check_loops(|_| Vec::new()).map(|()| pipe)
     }
 
     /// The user's settings and the kept values.

@@ -97,8 +97,11 @@ impl Pipe {
     }
 
     /// Fails if records that this topic-to-topic pipe writes could come back to it, directly or
-    /// through the topic-to-topic pipes among `others`.
-    pub(crate) fn check_loops(&self, others: &[Self]) -> Result<(), ConfigError> {
+    /// through other topic-to-topic pipes. `readers` returns the other pipes that consume a topic.
+    pub(crate) fn check_loops(
+        &self,
+        readers: impl Fn(&str) -> Vec<Self>,
+    ) -> Result<(), ConfigError> {
         let classes = Classes::default();
         let outputs = |pipe: &Self| match pipe.target_topic() {
             Some(_) => pipe.output_topics(&classes),
@@ -106,17 +109,17 @@ impl Pipe {
         };
         let mut reached = BTreeSet::new();
         let mut pending: Vec<_> =
-            outputs(self).into_iter().map(|topic| (topic, vec![self.name.as_str()])).collect();
+            outputs(self).into_iter().map(|topic| (topic, self.name.clone())).collect();
         while let Some((topic, pipes)) = pending.pop() {
             if self.consumed_topics().any(|from| from == topic) {
-                return Err(ConfigError::Loop { topic, pipes: pipes.join(", ") });
+                return Err(ConfigError::Loop { topic, pipes });
             }
             if !reached.insert(topic.clone()) {
                 continue;
             }
-            for next in others.iter().filter(|it| it.consumed_topics().any(|from| from == topic)) {
-                let pipes = [&pipes[..], &[next.name.as_str()]].concat();
-                pending.extend(outputs(next).into_iter().map(|topic| (topic, pipes.clone())));
+            for next in readers(&topic) {
+                let pipes = format!("{pipes}, {}", next.name);
+                pending.extend(outputs(&next).into_iter().map(|topic| (topic, pipes.clone())));
             }
         }
         Ok(())

@@ -35,7 +35,7 @@ use serde::{Deserialize, Serialize};
 pub use self::access::PipeUser;
 use crate::chosen_settings::Settings;
 use crate::class_topics::Configs;
-use crate::error::{ChangeError, UnreadableRecord};
+use crate::error::{ChangeError, ConfigError, UnreadableRecord};
 use crate::event_priority_class::Classes;
 use crate::input_gap::{InputGap, InputStarts};
 use crate::pipe::{ConnectorTypes, Pipe};
@@ -670,10 +670,8 @@ impl State {
             Change::Declare { name, settings, is_replaced } => {
                 let pipe = Pipe::parse(name, settings, kinds)?;
                 pipe.check_classes(&self.classes)?;
-                let others = self.pipes.iter().filter(|(other, _)| *other != name);
-                let others = others.map(|(name, it)| it.parse(name, kinds));
                 if pipe.target_topic().is_some() {
-                    pipe.check_loops(&others.flatten().collect::<Vec<_>>())?;
+                    self.check_loops(&pipe, kinds)?;
                 }
                 let there = self.pipes.get(name);
                 let mut definition = self.redefined(name, settings);
@@ -832,6 +830,20 @@ impl State {
                 Ok(vec![(b"classes".to_vec(), value)])
             }
         }
+    }
+
+    /// Fails if `pipe` would close a loop. Parses only the stored pipes that its records can reach.
+    fn check_loops(&self, pipe: &Pipe, kinds: ConnectorTypes) -> Result<(), ConfigError> {
+        let mut inputs = Vec::new();
+        for (name, definition) in self.pipes.iter().filter(|(name, _)| **name != pipe.name) {
+            let from = definition.chosen().get("from").unwrap_or_default();
+            inputs.extend(from.split(',').map(|input| (input.trim(), name, definition)));
+        }
+
+        pipe.check_loops(|topic| {
+            let readers = inputs.iter().filter(|(input, ..)| *input == topic);
+            readers.filter_map(|(_, name, it)| it.parse(name, kinds).ok()).collect()
+        })
     }
 
     fn delete_pipe(&self, name: &str, kinds: ConnectorTypes) -> Vec<Record> {

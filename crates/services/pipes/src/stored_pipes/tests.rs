@@ -82,6 +82,17 @@ fn topic_to_topic_pipes_cannot_form_a_loop() {
 }
 
 #[test]
+fn a_loop_is_found_through_a_list_of_inputs_with_spaces() {
+    let mut state = State::default();
+    let mut spaced = settings("to=b");
+    spaced.insert("from".to_owned(), " x , a ,".to_owned());
+    let first = Change::Declare { name: "one".to_owned(), settings: spaced, is_replaced: false };
+    assert_eq!(change(&mut state, &first), Ok(1));
+    let error = change(&mut state, &declare("two", "from=b to=a", false)).expect_err("a loop");
+    assert!(error.contains("through two, one:"), "{error}");
+}
+
+#[test]
 fn a_class_in_use_cannot_be_removed() {
     let mut state = State::default();
     let classes = |text: &str| Change::Classes(settings(text));
