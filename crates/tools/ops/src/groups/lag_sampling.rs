@@ -27,6 +27,13 @@ const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
 /// control records remain.
 const POLL_TIMEOUT: Duration = Duration::from_millis(200);
 
+/// The most lagging partitions of a group for which a fetch asks for the smallest response. That
+/// has only one partition's batch, so each partition takes a request.
+const SINGLE_FETCHES_MAX: usize = 8;
+
+/// The fetch limit per partition, in bytes, if more partitions lag: the default `batch.size`.
+const PARTITION_FETCH_BYTES_MAX: i32 = 16 << 10;
+
 /// Maximum number of groups queried concurrently.
 pub(super) const CONCURRENT_GROUPS_MAX: usize = 8;
 
@@ -282,7 +289,8 @@ impl GroupSample {
         if left.is_empty() {
             return Ok(unread);
         }
-        // Fetch one record per partition with the smallest possible response.
+        let partition_fetch_bytes_max =
+            if left.len() > SINGLE_FETCHES_MAX { PARTITION_FETCH_BYTES_MAX } else { 1 };
         let mut reader = Consumer::new(
             admin.client(),
             ConsumerConfig {
@@ -290,7 +298,7 @@ impl GroupSample {
                 offset_reset: OffsetReset::Earliest,
                 auto_commit: false,
                 poll_records_max: 1,
-                partition_fetch_bytes_max: 1,
+                partition_fetch_bytes_max,
                 create_topics: false,
                 ..ConsumerConfig::default()
             },
