@@ -35,6 +35,8 @@ pub struct State {
     /// The schema versions of each subject, by qualified subject name and version number. Every
     /// subject in the map has at least one version.
     subjects: BTreeMap<String, BTreeMap<i32, Version>>,
+    /// The references of all versions in `subjects`, as the referenced and the referring version.
+    references: BTreeSet<(VersionKey, VersionKey)>,
     contexts: BTreeMap<String, Context>,
     /// Configs by subject or context. The empty key is the global config.
     configs: BTreeMap<String, Map<String, Value>>,
@@ -43,6 +45,9 @@ pub struct State {
     /// registries wrote. Deleting the record needs a tombstone for each encoding.
     other_keys: BTreeMap<Key, BTreeSet<Vec<u8>>>,
 }
+
+/// A qualified subject name and a version number.
+type VersionKey = (String, i32);
 
 /// A version of a subject.
 #[derive(Clone, Debug, PartialEq)]
@@ -218,6 +223,7 @@ impl State {
         let first = holders.values().next().map(|(.., content)| content.guid());
         holders.insert(offset, (subject.to_owned(), version, Arc::clone(&content)));
         context.index(id, first);
+        self.references.extend(references_of(subject, version, &content));
         let found = Version { id, is_deleted, content, offset, timestamp_ms, others: fields };
         self.subjects.entry(subject.to_owned()).or_default().insert(version, found);
         Ok(match first {
@@ -238,9 +244,12 @@ impl State {
 
     fn remove_version(&mut self, subject: &str, version: i32) {
         let Some(versions) = self.subjects.get_mut(subject) else { return };
-        let Some(Version { id, offset, .. }) = versions.remove(&version) else { return };
+        let Some(Version { id, offset, content, .. }) = versions.remove(&version) else { return };
         if versions.is_empty() {
             self.subjects.remove(subject);
+        }
+        for reference in references_of(subject, version, &content) {
+            self.references.remove(&reference);
         }
         let name = Subject::of_record(subject);
         let context = self.context_mut(name.context());
@@ -349,18 +358,14 @@ impl State {
 
     /// Returns the schema versions that reference `version` of `subject`.
     pub(crate) fn referrers(&self, subject: &Subject, version: i32) -> Vec<(&str, i32, &Version)> {
-        let key = subject.key();
-        let all = self.subjects.iter().flat_map(|(name, versions)| {
-            versions.iter().map(move |(number, found)| (name.as_str(), *number, found))
-        });
-        all.filter(|(name, _, found)| {
-            found.content.references.iter().any(|reference| {
-                let context = Subject::of_record(name);
-                reference.version == version
-                    && in_context(&reference.subject, context.context()).key() == key
+        let key = (subject.key(), version);
+        let first = (key.clone(), (String::new(), i32::MIN));
+        let references = self.references.range(first..).take_while(|it| it.0 == key);
+        references
+            .filter_map(|(_, (name, number))| {
+                Some((name.as_str(), *number, self.subjects.get(name)?.get(number)?))
             })
-        })
-        .collect()
+            .collect()
     }
 
     /// Returns a tombstone for each serialization of `key` that the `_schemas` topic contains.
@@ -422,6 +427,15 @@ impl Context {
             self.by_guid.entry(now).or_default().insert(id);
         }
     }
+}
+
+/// The entries of `State::references` for `version` of `subject`.
+fn references_of(subject: &str, version: i32, content: &Content) -> Vec<(VersionKey, VersionKey)> {
+    let entry = |reference: &Reference| {
+        let referenced = in_context(&reference.subject, Subject::of_record(subject).context());
+        ((referenced.key(), reference.version), (subject.to_owned(), version))
+    };
+    content.references.iter().map(entry).collect()
 }
 
 /// Resolves the subject name in a schema reference. A name without a schema context prefix belongs
