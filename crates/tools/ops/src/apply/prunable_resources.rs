@@ -6,13 +6,14 @@
 //! subject:*
 //! ```
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use crate::command_error::Failure;
 use crate::input_files;
 
 /// A type of cluster resource that `keld apply --prune` can delete.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Kind {
     Topic,
     User,
@@ -50,7 +51,11 @@ impl Kind {
 /// The resources that `keld apply --prune` may delete when no file declares them. The user lists
 /// them, by name or name prefix, in a file called `owned`.
 #[derive(Clone, Debug)]
-pub(super) struct Owned(Vec<(Kind, String)>);
+pub(super) struct Owned {
+    names: BTreeSet<(Kind, String)>,
+    /// The entries that end in `*`, without it.
+    prefixes: Vec<(Kind, String)>,
+}
 
 impl Owned {
     pub(super) fn read(path: &Path) -> Result<Self, Failure> {
@@ -71,17 +76,26 @@ impl Owned {
                 },
             )
         });
-        owned.collect::<Result<_, _>>().map(Self)
+
+        let mut names = BTreeSet::new();
+        let mut prefixes = Vec::new();
+        for entry in owned {
+            let (kind, pattern) = entry?;
+            if let Some(prefix) = pattern.strip_suffix('*') {
+                prefixes.push((kind, prefix.to_owned()));
+            } else {
+                names.insert((kind, pattern));
+            }
+        }
+        Ok(Self { names, prefixes })
     }
 
     pub(super) fn has(&self, kind: Kind, name: &str) -> bool {
-        self.0.iter().any(|(owned, pattern)| {
-            *owned == kind
-                && match pattern.strip_suffix('*') {
-                    Some(begins) => name.starts_with(begins),
-                    None => name == pattern,
-                }
-        })
+        self.names.contains(&(kind, name.to_owned()))
+            || self
+                .prefixes
+                .iter()
+                .any(|(owned, it)| *owned == kind && name.starts_with(it.as_str()))
     }
 }
 

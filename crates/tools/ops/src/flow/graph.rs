@@ -273,18 +273,24 @@ impl FlowGraph {
 
     /// `ids`, and then the IDs downstream or upstream of them, nearest first.
     fn reached<'a>(&'a self, mut ids: Vec<&'a String>, is_upstream: bool) -> Vec<&'a String> {
-        let mut neighbours: BTreeMap<&String, Vec<&String>> = BTreeMap::new();
-        for (to, node) in &self.nodes {
-            for from in node.inputs.keys() {
-                let (near, far) = if is_upstream { (to, from) } else { (from, to) };
-                neighbours.entry(near).or_default().push(far);
+        // A node lists only its inputs.
+        let mut outputs: BTreeMap<&String, Vec<&String>> = BTreeMap::new();
+        if !is_upstream {
+            for (to, node) in &self.nodes {
+                for from in node.inputs.keys() {
+                    outputs.entry(from).or_default().push(to);
+                }
             }
         }
 
         let mut seen: BTreeSet<&String> = ids.iter().copied().collect();
         let mut next = 0;
         while let Some(id) = ids.get(next).copied() {
-            ids.extend(neighbours.remove(id).into_iter().flatten().filter(|it| seen.insert(*it)));
+            let neighbours: Vec<&String> = match self.nodes.get(id) {
+                Some(node) if is_upstream => node.inputs.keys().collect(),
+                _ => outputs.remove(id).unwrap_or_default(),
+            };
+            ids.extend(neighbours.into_iter().filter(|it| seen.insert(*it)));
             next += 1;
         }
         ids
@@ -338,6 +344,7 @@ mod tests {
             names(graph.downstream("users")),
             "pricing pricing-errors sales revenue app-state revenue"
         );
+        assert_eq!(names(graph.upstream(("view", "revenue"))), "sales pricing orders users");
         assert_eq!(names(graph.users_of("orders")), "pricing recent");
         assert_eq!(names(graph.users_of("sales")), "pricing revenue");
         assert!(graph.users_of("unknown").is_empty());
