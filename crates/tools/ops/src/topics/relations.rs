@@ -2,6 +2,7 @@
 //! or a restore, for erasures and purges (`docs/design/topic-history.md`).
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::OnceLock;
 
 use keld_client::{Admin, ConfigOperation, ConfigResource};
 use keld_config::{DURABILITY, WRITE_FENCE, is_object_topic};
@@ -51,6 +52,9 @@ pub(super) struct Relations {
     history: TopicHistory,
     /// The lineages of `topics`, also from before an undelete.
     lineages: BTreeSet<Lineage>,
+    /// The positions in `topics` by key. Built on first use, because a topic's families depend on
+    /// the whole history.
+    index: OnceLock<BTreeMap<TopicKey, Vec<usize>>>,
     /// The reason why the deleted topics are missing.
     pub(super) unlisted: Option<String>,
 }
@@ -60,6 +64,15 @@ struct KnownTopic {
     id: TopicId,
     is_live: bool,
     configs: BTreeMap<String, String>,
+}
+
+/// A value by which related topics find each other.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum TopicKey {
+    Family(TopicFamily),
+    Name(String),
+    /// The name of the topic that has replaced this one.
+    Target(String),
 }
 
 impl PurgeScope {
@@ -163,6 +176,7 @@ impl Relations {
             self.history.add_topic(topic.id, Origins::of(Some(&topic.configs)));
             self.lineages.insert(Lineage::of(topic.id));
             self.topics.push(topic);
+            self.index = OnceLock::new();
         }
     }
 
@@ -329,10 +343,13 @@ impl Relations {
             others.any(|it| self.history.succeeds(it.id, source.id))
         };
         let mut candidates: Vec<&KnownTopic> =
-            self.topics.iter().filter(|it| it.is_renamed() && !has_other_successor(it)).collect();
+            self.topics.iter().filter(|it| it.is_renamed()).collect();
         let mut sources = Vec::new();
         let mut id = topic.id;
-        while let Some(index) = candidates.iter().position(|it| self.history.succeeds(id, it.id)) {
+        while let Some(index) = candidates
+            .iter()
+            .position(|it| self.history.succeeds(id, it.id) && !has_other_successor(it))
+        {
             let source = candidates.swap_remove(index);
             id = source.id;
             sources.push(source);
@@ -346,22 +363,41 @@ impl Relations {
     }
 
     fn holders_of(&self, is_start: impl Fn(&KnownTopic) -> bool) -> Vec<&KnownTopic> {
-        let mut others: Vec<_> = self.topics.iter().map(|it| (it, self.families(it))).collect();
-        let mut pending: Vec<_> = others.extract_if(.., |(it, _)| is_start(it)).collect();
+        let index = self.index.get_or_init(|| {
+            let mut index: BTreeMap<TopicKey, Vec<usize>> = BTreeMap::new();
+            for (position, topic) in self.topics.iter().enumerate() {
+                for key in self.keys(topic) {
+                    index.entry(key).or_default().push(position);
+                }
+            }
+            index
+        });
 
-        let mut holders = Vec::new();
-        while let Some((topic, families)) = pending.pop() {
-            pending.extend(others.extract_if(.., |(other, other_families)| {
-                !families.is_disjoint(other_families)
-                    || topic.target().as_deref() == Some(other.name.as_str())
-                    || other.target().as_deref() == Some(topic.name.as_str())
-            }));
-            holders.push(topic);
+        let mut reached = BTreeSet::new();
+        let mut pending: Vec<&KnownTopic> = self.topics.iter().filter(|it| is_start(it)).collect();
+        while let Some(topic) = pending.pop() {
+            for key in self.keys(topic) {
+                let counterpart = match key {
+                    TopicKey::Family(family) => TopicKey::Family(family),
+                    TopicKey::Name(name) => TopicKey::Target(name),
+                    TopicKey::Target(name) => TopicKey::Name(name),
+                };
+                let positions = index.get(&counterpart).into_iter().flatten().copied();
+                let positions = positions.filter(|it| reached.insert(*it));
+                pending.extend(positions.filter_map(|it| self.topics.get(it)));
+            }
         }
 
-        holders.retain(|it| !is_start(it));
-        holders.extend(others.into_iter().map(|it| it.0).filter(|it| self.has_unknown_target(it)));
-        holders
+        let holders = self.topics.iter().enumerate().filter(|(position, topic)| {
+            !is_start(topic) && (reached.contains(position) || self.has_unknown_target(topic))
+        });
+        holders.map(|(_, topic)| topic).collect()
+    }
+
+    fn keys(&self, topic: &KnownTopic) -> Vec<TopicKey> {
+        let families = self.families(topic).into_iter().map(TopicKey::Family);
+        let name = TopicKey::Name(topic.name.clone());
+        families.chain([name]).chain(topic.target().map(TopicKey::Target)).collect()
     }
 
     /// A link keeps the old mirror when its source is renamed, so the source's family counts too.
