@@ -10,11 +10,12 @@ use keld_links::{
     History, MIRROR_LINK, MIRROR_SOURCE_ID, MIRRORED_PIPE_POSITIONS, MIRRORED_PIPES, ProblemKind,
 };
 use keld_node_requests::CompareWithSource;
-use keld_types::TopicName;
+use keld_types::{Backoff, TopicName};
 
 use super::pause_resume_delete::alter;
 use super::read_link_state;
 use crate::command_error::Failure;
+use crate::polling::FIRST_INTERVAL;
 use crate::shared_reports::Done;
 use crate::text_formatting::shell_quote;
 
@@ -165,6 +166,7 @@ async fn compare(admin: &Admin, link: &str, topic: &TopicName) -> Result<History
     let request = CompareWithSource { link: link.to_owned(), topic: topic.to_string() };
     let clock = &admin.client().env().clock;
     let deadline = clock.monotonic() + RETRY_TIMEOUT;
+    let mut backoff = Backoff::new(FIRST_INTERVAL, RETRY_INTERVAL);
     loop {
         let mut verdicts: BTreeMap<i32, History> = BTreeMap::new();
         let mut silence = None;
@@ -178,7 +180,7 @@ async fn compare(admin: &Admin, link: &str, topic: &TopicName) -> Result<History
         }
         match History::of_topic(partitions, &verdicts) {
             History::Unknown(_) if clock.monotonic() < deadline => {
-                clock.sleep_until(clock.monotonic() + RETRY_INTERVAL).await;
+                clock.sleep_until(clock.monotonic() + backoff.next_delay()).await;
             }
             History::Unknown(why) if let Some(reason) = silence => {
                 return Ok(History::Unknown(format!("{why} ({reason})")));

@@ -10,13 +10,14 @@ use keld_links::{
     Blocker, LinkStatus, MIRRORED_PIPE_POSITIONS, MIRRORED_PIPES, Promotion, seconds,
 };
 use keld_node_requests::AppliedCut;
-use keld_types::TopicName;
+use keld_types::{Backoff, TopicName};
 use serde::Serialize;
 
 use super::pause_resume_delete::end_mirrors;
 use super::read_link_state::{self, Mirrors};
 use super::{cut, pipes, schema_ids};
 use crate::command_error::Failure;
+use crate::polling::FIRST_INTERVAL;
 use crate::text_formatting::shell_quote;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -114,6 +115,7 @@ pub(super) async fn fresh_status(
 ) -> Result<LinkStatus, Failure> {
     let clock = &admin.client().env().clock;
     let began = clock.monotonic();
+    let mut backoff = Backoff::new(FIRST_INTERVAL, POLL_INTERVAL);
     loop {
         let asked = clock.monotonic();
         let mut status = read_link_state::status(admin, link, mirrors).await?;
@@ -124,7 +126,7 @@ pub(super) async fn fresh_status(
         if is_fresh || clock.monotonic() >= began + CONFIRMATION_TIMEOUT {
             return Ok(status);
         }
-        clock.sleep_until(asked + POLL_INTERVAL).await;
+        clock.sleep_until(asked + backoff.next_delay()).await;
     }
 }
 

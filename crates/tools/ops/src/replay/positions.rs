@@ -37,7 +37,7 @@ pub(super) struct StageWait<'a> {
 
 impl<'a> StageWait<'a> {
     pub(super) fn new(admin: &'a Admin, stage: &'a ReplayStage) -> Self {
-        Self { admin, stage, polling: Polling::every(admin, POLL_INTERVAL).within(STALL_TIMEOUT) }
+        Self { admin, stage, polling: Polling::growing(admin, POLL_INTERVAL).within(STALL_TIMEOUT) }
     }
 
     /// Sleeps for one interval.
@@ -240,7 +240,7 @@ pub(super) async fn await_processed(
 /// Waits until the paused `stage` has left its group, and no transaction can change its offsets.
 pub(super) async fn await_stopped(admin: &Admin, stage: &ReplayStage) -> Outcome {
     let group = GroupId::new(stage.group.as_str());
-    let polling = Polling::every(admin, POLL_INTERVAL).within(STALL_TIMEOUT);
+    let polling = Polling::growing(admin, POLL_INTERVAL).within(STALL_TIMEOUT);
     loop {
         let description = match described(admin, &group).await? {
             Err(error) if error.code == ErrorCode::GROUP_ID_NOT_FOUND => return Ok(()),

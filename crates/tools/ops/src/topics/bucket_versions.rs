@@ -95,7 +95,7 @@ async fn await_deletion(
     monitor: &mut dyn Monitor,
 ) {
     let ids: Vec<Id> = ids.iter().copied().map(Id::from).collect();
-    let polling = Polling::every(admin, POLL_INTERVAL).within(DELETION_TIMEOUT);
+    let polling = Polling::growing(admin, POLL_INTERVAL).within(DELETION_TIMEOUT);
     let cause = loop {
         match restore::purged_objects(admin, broker, ids.clone(), monitor).await {
             Ok(locations) if locations.is_empty() => return,

@@ -25,7 +25,7 @@ const ORDINARY_REBUILD: &str =
     "correct it with CREATE OR REPLACE and ALTER STREAM … REBUILD instead";
 
 async fn is_running(admin: &Admin, view: &str) -> Result<bool, Failure> {
-    let polling = Polling::every(admin, POLL_INTERVAL).within(VIEW_START_TIMEOUT);
+    let polling = Polling::growing(admin, POLL_INTERVAL).within(VIEW_START_TIMEOUT);
     loop {
         let views = visible_views(admin).await?.unwrap_or_default();
         let is_running = views.get(view).is_some_and(|it| it.0.has_working_server);

@@ -158,7 +158,7 @@ pub(super) async fn lagging_pipes(
     offsets: &LastOffsets,
     waits: bool,
 ) -> Result<Vec<String>, Failure> {
-    let polling = Polling::every(admin, POLL_INTERVAL).within(CATCH_UP_TIMEOUT);
+    let polling = Polling::growing(admin, POLL_INTERVAL).within(CATCH_UP_TIMEOUT);
     loop {
         let groups = lagging_groups(admin, topic, offsets).await?;
         let pipes: Vec<String> =
@@ -176,7 +176,7 @@ pub(super) async fn await_readers(
     deletes: &LastOffsets,
     timeout: Duration,
 ) -> Outcome {
-    let polling = Polling::every(admin, POLL_INTERVAL).within(timeout.min(COMMIT_TIMEOUT));
+    let polling = Polling::growing(admin, POLL_INTERVAL).within(timeout.min(COMMIT_TIMEOUT));
     loop {
         let cause = match lagging_groups(admin, topic, deletes).await {
             Ok(groups) if groups.is_empty() => return Ok(()),

@@ -73,7 +73,7 @@ impl CurrentRows {
 
             let mut newest = BTreeMap::new();
             let mut next = Offset::new(start);
-            let mut polling = Polling::every(admin, POLL_INTERVAL).within(STOPPED_TIMEOUT);
+            let mut polling = Polling::growing(admin, POLL_INTERVAL).within(STOPPED_TIMEOUT);
             while next.get() < end {
                 let fetched = log.stored_batches(next).await?;
                 for batch in fetched.batches.iter().filter(|it| !it.header().is_control()) {
@@ -252,7 +252,7 @@ async fn is_compacted(admin: &Admin, topic: &str) -> Result<bool, Failure> {
 
 /// Waits until the view `name` is neither being rebuilt nor replaced.
 pub(crate) async fn await_rebuilt(admin: &Admin, name: &str) -> Outcome {
-    let mut polling = Polling::every(admin, POLL_INTERVAL).within(STOPPED_TIMEOUT);
+    let mut polling = Polling::growing(admin, POLL_INTERVAL).within(STOPPED_TIMEOUT);
     loop {
         let views = visible_views(admin).await?;
         let mut views = views.ok_or_else(|| Failure::failed("this user may not read its state"))?;

@@ -80,7 +80,7 @@ pub(super) async fn pause(
         pipes.change(Change::BeginRename(name.clone(), rename)).await?;
     }
 
-    let polling = Polling::every(admin, POLL_INTERVAL).within(PAUSE_TIMEOUT);
+    let polling = Polling::growing(admin, POLL_INTERVAL).within(PAUSE_TIMEOUT);
     while is_any_running(admin, followers, from).await? && polling.wait().await {}
     Ok(())
 }

@@ -74,7 +74,7 @@ pub(super) async fn pause(admin: &Admin, from: &TopicName, to: &TopicName) -> Ou
     }
 
     // The rename itself refuses a view that is still running afterwards.
-    let polling = Polling::every(admin, POLL_INTERVAL).within(PAUSE_TIMEOUT);
+    let polling = Polling::growing(admin, POLL_INTERVAL).within(PAUSE_TIMEOUT);
     while has_running_view(admin, from).await? && polling.wait().await {}
     Ok(())
 }
