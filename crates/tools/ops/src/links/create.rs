@@ -7,14 +7,13 @@ use keld_client::{Admin, ConfigOperation};
 use keld_config::{LinkConfig, Properties, link_option};
 use keld_env::Env;
 use keld_links::{NameFilter, ProblemKind, is_cluster_internal};
-use keld_types::{Backoff, TopicName};
+use keld_types::TopicName;
 use serde::Serialize;
 
 use super::read_link_state::{self, all_brokers};
 use crate::command_error::Failure;
 use crate::jaas_config::{self, KERBEROS_PROPERTIES};
 use crate::node_requests;
-use crate::polling::FIRST_INTERVAL;
 use crate::shared_arguments::{java_client_config, other_cluster_admin};
 
 /// How long creating a cluster link waits for its first mirror topics to appear.
@@ -146,7 +145,6 @@ async fn wait_for_mirrors(
     expected: usize,
 ) -> Result<Vec<String>, Failure> {
     let deadline = env.clock.monotonic() + MIRRORS_TIMEOUT;
-    let mut backoff = Backoff::new(FIRST_INTERVAL, POLL_INTERVAL);
     loop {
         let status = read_link_state::status(admin, link, &read_link_state::Mirrors::new()).await?;
         if !status.problem.is_empty() {
@@ -181,7 +179,7 @@ async fn wait_for_mirrors(
             }
             return Ok(warnings);
         }
-        env.clock.sleep_until(env.clock.monotonic() + backoff.next_delay()).await;
+        env.clock.sleep_until(env.clock.monotonic() + POLL_INTERVAL).await;
     }
 }
 
