@@ -45,7 +45,7 @@ const RELIABLE_EPOCHS_VERSION: i16 = 9;
 pub struct Client {
     inner: Arc<Inner>,
     lane: u32,
-    /// Set by `separate_until_dropped`.
+    /// Set by `separate`.
     _guard: Option<Arc<ConnectionGuard>>,
     /// A lock that keeps requests in order. It is held while a newly opened broker connection is
     /// handed to the requests that waited for it, so that a newer request cannot be sent first. See
@@ -164,10 +164,12 @@ impl Client {
     ///
     /// A broker responds to a connection's requests in order, so a long-running request (a fetch, a
     /// rebalance) would delay every other request on a shared connection.
+    /// Its connections close when its last clone is dropped.
     #[must_use]
     pub fn separate(&self) -> Self {
         let lane = self.inner.lanes.fetch_add(1, Ordering::Relaxed);
-        Self { lane, _guard: None, handover: Arc::default(), ..self.clone() }
+        let client = Self { lane, _guard: None, handover: Arc::default(), ..self.clone() };
+        Self { _guard: Some(Arc::new(ConnectionGuard(client.clone()))), ..client }
     }
 
     /// Sends the heartbeats of this client's classic consumer groups over the connections of

@@ -210,7 +210,7 @@ impl Consumer {
         if config.poll_records_max == 0 {
             return refuse("`max.poll.records` must be positive");
         }
-        let client = client.separate_until_dropped();
+        let client = client.separate();
         let group = config.group.clone().map(|id| match protocol {
             GroupProtocol::Classic => Group::Classic(ClassicMember::new(&client, id, &config)),
             GroupProtocol::Consumer => {

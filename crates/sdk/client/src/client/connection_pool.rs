@@ -15,7 +15,6 @@ use keld_wire::ApiKey;
 use std::collections::VecDeque;
 use std::future::{Future, poll_fn};
 use std::pin::pin;
-use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
@@ -53,7 +52,7 @@ pub(super) struct Outage {
 ///
 /// The task that opens a connection holds the guard too, so none is being opened by then.
 #[derive(Debug)]
-pub(super) struct ConnectionGuard(Client);
+pub(super) struct ConnectionGuard(pub(super) Client);
 
 impl Drop for ConnectionGuard {
     fn drop(&mut self) {
@@ -67,14 +66,6 @@ impl Client {
     /// a new connection. Flush producers first, because two connections do not keep their order.
     pub fn close_connections(&self) {
         self.inner.slots.lock().retain(|_, slot| matches!(slot, Slot::Connecting(_)));
-    }
-
-    /// Like [`separate`](Self::separate), but the connections close when the last clone of the
-    /// returned client is dropped. The shared pool would otherwise keep them open.
-    pub(crate) fn separate_until_dropped(&self) -> Self {
-        let client = self.separate();
-        let guard = Arc::new(ConnectionGuard(client.clone()));
-        Self { _guard: Some(guard), ..client }
     }
 
     /// Runs `task`, a future that sends several requests without awaiting each response, and

@@ -93,8 +93,8 @@ pub(super) struct Fetches {
 impl Fetches {
     pub(super) fn new(client: &Client) -> Self {
         Self {
-            primary: client.separate_until_dropped(),
-            secondary: client.separate_until_dropped(),
+            primary: client.separate(),
+            secondary: client.separate(),
             in_flight: Mutex::new(FuturesUnordered::new()),
             asked: BTreeMap::new(),
             returned: VecDeque::new(),

@@ -124,8 +124,8 @@ impl SharedLog {
     /// Creates a handle for reading and appending to `partition`. It opens its own connections,
     /// which close when its last clone is dropped. Each read returns up to 8 MiB.
     pub fn new(client: &Client, partition: TopicPartition) -> Self {
-        let reader = client.separate_until_dropped();
-        let writer = client.separate_until_dropped();
+        let reader = client.separate();
+        let writer = client.separate();
         Self { reader, writer, partition, read_bytes_max: READ_BYTES_MAX }
     }
 
