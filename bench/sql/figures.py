@@ -24,13 +24,20 @@ class Figure:
     # The value of the earlier `keld-sql` that `--baseline` names.
     baseline: Value | None = None
 
+    def is_missed(self) -> bool:
+        if self.goal is None:
+            return False
+        return self._value() < self.goal.bound if self.goal.is_minimum else self._value() > self.goal.bound
+
     def verdict(self) -> str | None:
         if self.goal is None:
             return None
-        value, unit = (_median(self.keld), "") if self.peer is None else (_ratio(self.keld, self.peer), "×")
-        is_met = value >= self.goal.bound if self.goal.is_minimum else value <= self.goal.bound
+        unit = "" if self.peer is None else "×"
         goal = f"{'≥' if self.goal.is_minimum else '≤'} {self.goal.bound:g}{unit}"
-        return f"{'met   ' if is_met else 'MISSED'}  {self.name}: {_number(value)}{unit}, goal {goal}"
+        return f"{'MISSED' if self.is_missed() else 'met   '}  {self.name}: {_number(self._value())}{unit}, goal {goal}"
+
+    def _value(self) -> float:
+        return _median(self.keld) if self.peer is None else _ratio(self.keld, self.peer)
 
 
 @dataclass(frozen=True)

@@ -2,6 +2,7 @@
 
 import re
 import select
+import socket
 import subprocess
 import sys
 import time
@@ -16,6 +17,10 @@ TIMEOUT_S = 600
 
 class BenchmarkError(Exception):
     """A program failed or returned a wrong result, so the measure has no figures."""
+
+
+class MissingProgramError(BenchmarkError):
+    """A program that the measure needs is not installed."""
 
 
 @dataclass(frozen=True)
@@ -90,12 +95,17 @@ def run(command: Sequence[str | Path]) -> str:
     return done.stdout
 
 
-def wait_until(what: str, condition: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + TIMEOUT_S
+def free_port() -> int:
+    with socket.create_server(("127.0.0.1", 0)) as unused:
+        return int(unused.getsockname()[1])
+
+
+def wait_until(what: str, condition: Callable[[], bool], timeout_s: int = TIMEOUT_S, interval_s: float = 0.2) -> None:
+    deadline = time.monotonic() + timeout_s
     while not condition():
         if time.monotonic() > deadline:
-            raise BenchmarkError(f"timed out after {TIMEOUT_S} s waiting for {what}")
-        time.sleep(0.2)
+            raise BenchmarkError(f"timed out after {timeout_s} s waiting for {what}")
+        time.sleep(interval_s)
 
 
 def progress(message: str) -> None:

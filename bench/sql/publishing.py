@@ -12,8 +12,7 @@ from typing import Any
 from figures import Result
 from processes import run
 
-PAGE = Path("docs/benchmarks/sql.md")
-RAW_RESULTS = Path("docs/benchmarks/data/sql.jsonl")
+PAGES = Path("docs/benchmarks")
 
 
 def raw_result(measure: str, result: Result, duration_s: float) -> dict[str, Any]:
@@ -29,15 +28,18 @@ def raw_result(measure: str, result: Result, duration_s: float) -> dict[str, Any
     }
 
 
-def publish(result: Result, raw: dict[str, Any]) -> None:
-    """Replaces the earlier result of the same measure."""
+def publish(command: str, result: Result, raw: dict[str, Any]) -> None:
+    """Replaces the earlier result of the same measure. The first word of `command` names the page."""
+    suite = command.split()[0]
     measure = raw["measure"]
-    lines = RAW_RESULTS.read_text().splitlines() if RAW_RESULTS.exists() else []
+    raw_results = PAGES / "data" / f"{suite}.jsonl"
+    lines = raw_results.read_text().splitlines() if raw_results.exists() else []
     lines = [line for line in lines if json.loads(line)["measure"] != measure]
-    RAW_RESULTS.write_text("".join(f"{line}\n" for line in sorted([*lines, json.dumps(raw, ensure_ascii=False)])))
+    raw_results.write_text("".join(f"{line}\n" for line in sorted([*lines, json.dumps(raw, ensure_ascii=False)])))
 
     # `cargo xtask bench report` owns the markers that begin with `bench:`.
-    begin, end = f"<!-- sql-bench: {measure} -->\n", "<!-- /sql-bench -->\n"
-    before, rest = PAGE.read_text().split(begin)
-    source = f"`cargo xtask bench sql {measure}`, {raw['date']}, commit {raw['commit']}: {raw['machine']}."
-    PAGE.write_text(f"{before}{begin}\n{result.table()}\n{result.workload}\n{source}\n\n{end}{rest.split(end, 1)[1]}")
+    begin, end = f"<!-- {suite}-bench: {measure} -->\n", f"<!-- /{suite}-bench -->\n"
+    page = PAGES / f"{suite}.md"
+    before, rest = page.read_text().split(begin)
+    source = f"`cargo xtask bench {command}`, {raw['date']}, commit {raw['commit']}: {raw['machine']}."
+    page.write_text(f"{before}{begin}\n{result.table()}\n{result.workload}\n{source}\n\n{end}{rest.split(end, 1)[1]}")

@@ -2,8 +2,6 @@
 
 import argparse
 import json
-import os
-import signal
 import subprocess
 import sys
 import time
@@ -17,7 +15,7 @@ import measure_scan
 import psycopg  # type: ignore[import-not-found]
 from processes import BenchmarkError, progress
 from publishing import publish, raw_result
-from testbed import Options, open_testbed
+from testbed import RELEASE, Options, open_testbed, prepare_process
 
 MEASURES = {
     "scan": measure_scan.measure,
@@ -26,8 +24,6 @@ MEASURES = {
     "lookup": measure_lookup.measure,
     "failover": measure_failover.measure,
 }
-
-RELEASE = Path("target/release")
 
 
 def parse_arguments() -> tuple[list[str], Options]:
@@ -72,12 +68,7 @@ def parse_arguments() -> tuple[list[str], Options]:
 
 def main() -> int:
     measures, options = parse_arguments()
-    # Unwind on SIGTERM as on Ctrl-C, so that the servers stop and their data is deleted.
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
-    # The user's connection profile must not apply to the benchmark's broker.
-    for name in [name for name in os.environ if name.startswith(("KELD_", "PG"))]:
-        del os.environ[name]
-    os.environ["XDG_CONFIG_HOME"] = str(options.work_directory.resolve())
+    prepare_process(options)
     is_complete = options.scale == 1 and not options.queries and not options.is_keld_only
     is_published = is_complete and not options.baseline and options.binaries.resolve() == RELEASE.resolve()
 
@@ -94,7 +85,7 @@ def main() -> int:
             continue
         raw = raw_result(name, result, time.monotonic() - start)
         if is_published:
-            publish(result, raw)
+            publish(f"sql {name}", result, raw)
         tables.append(f"## {name} ({raw['duration_s']} s)\n\n{result.table()}\n{result.workload}\n")
         lines.append(json.dumps(raw, ensure_ascii=False))
         verdicts += [f"{name:10}{verdict}" for figure in result.figures if (verdict := figure.verdict())]

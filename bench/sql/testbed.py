@@ -1,7 +1,9 @@
 """The broker, the SQL server and DuckDB that one measure uses, all in one temporary directory."""
 
+import os
+import signal
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -13,6 +15,7 @@ from processes import Process, run, start
 
 PARTITIONS = 4
 REBALANCE_DELAY_MS = 500
+RELEASE = Path("target/release")
 
 Row = tuple[Any, ...]
 
@@ -20,18 +23,18 @@ Row = tuple[Any, ...]
 @dataclass(frozen=True)
 class Options:
     binaries: Path
-    # The directory of an earlier `keld-sql`, which the scan also measures, and Nexmark in place of Flink.
-    baseline: Path | None
     work_directory: Path
-    flink_class_path: str
     # The factor for all data sizes and durations.
     scale: float
+    # The directory of an earlier `keld-sql`, which the scan also measures, and Nexmark in place of Flink.
+    baseline: Path | None = None
+    flink_class_path: str = ""
     # The names of the Nexmark queries to run. Empty means all.
-    queries: list[str]
+    queries: Sequence[str] = ()
     # Whether Nexmark skips Flink, and so the comparison of the results.
-    is_keld_only: bool
+    is_keld_only: bool = False
     # Whether Nexmark skips the queries that an earlier run with the same binaries has finished.
-    resumes: bool
+    resumes: bool = False
 
     def scaled(self, count: int) -> int:
         return max(1, round(count * self.scale))
@@ -77,6 +80,17 @@ class Testbed:
             url = f"postgresql://bench@{process.address()}/keld"
             with closing(psycopg.connect(url, autocommit=True, prepare_threshold=None)) as connection:
                 yield SqlServer(process, connection)
+
+
+def prepare_process(options: Options) -> None:
+    """Sets up this process's signals and environment, before its first testbed."""
+    # Unwind on SIGTERM as on Ctrl-C, so that the servers stop and their data is deleted.
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    # The user's connection profile must not apply to the benchmark's broker.
+    for name in [name for name in os.environ if name.startswith(("KELD_", "PG"))]:
+        del os.environ[name]
+    options.work_directory.mkdir(parents=True, exist_ok=True)
+    os.environ["XDG_CONFIG_HOME"] = str(options.work_directory.resolve())
 
 
 @contextmanager
