@@ -3,6 +3,7 @@
 //! Builds that binary, `bench/` and its librdkafka client, installs Kafka's jars as the tests do,
 //! runs the scenarios and writes the report. All output except the results goes under `target/`.
 
+mod interfaces;
 mod sql;
 
 use std::path::Path;
@@ -52,6 +53,7 @@ Options:
 In place of a scenario:
   report           regenerate the tables and charts from the raw results
   sql              measure SQL and application failover; see `cargo xtask bench sql --help`
+  interfaces       run commands, HTTP routes and connectors at two sizes; it has its own --help
 
 Requires JDK 25, Maven 3.10, and for librdkafka cc, make and OpenSSL (Debian: libssl-dev).
 `logs` also needs rsyslog with its Kafka output (Debian: rsyslog-kafka).
@@ -67,6 +69,9 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
     let first = arguments.first().map(String::as_str);
     if first == Some("sql") {
         return sql::run(&arguments[1..]);
+    }
+    if first == Some("interfaces") {
+        return interfaces::run(&arguments[1..]);
     }
     let has = |flag: &str| arguments.iter().any(|argument| argument == flag);
     if has("--help") || has("-h") || has("help") {

@@ -67,7 +67,7 @@ pub(super) fn run(arguments: &[String]) -> Result<()> {
 }
 
 /// A Python interpreter with the packages in `REQUIREMENTS`.
-fn python() -> Result<PathBuf> {
+pub(super) fn python() -> Result<PathBuf> {
     let environment = Path::new(DIRECTORY).join("python");
     let (python, installed) = (environment.join("bin/python"), environment.join("installed.txt"));
     if fs::read(&installed).ok() != Some(fs::read(REQUIREMENTS)?) {
