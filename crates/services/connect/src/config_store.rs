@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use keld_client::{Admin, Append, Client, ClientError, NewTopic, SharedLog, StateRead};
-use keld_pipes::{Change, ChangeError, ConnectorTypes, Pipe, Requester, State, TOPIC};
+use keld_pipes::{Change, ChangeError, ConnectorTypes, Pipe, Record, Requester, State, TOPIC};
 use keld_transport::timer;
 use keld_types::{Offset, PartitionIndex, TopicName, TopicPartition};
 
@@ -14,6 +14,9 @@ pub(crate) const RETRY_BACKOFF: Duration = Duration::from_millis(20);
 /// The maximum number of attempts to store a pipe configuration change that conflicts with other
 /// writers.
 pub(crate) const ATTEMPTS_MAX: u32 = 100;
+
+/// The size of one appended batch, which is below the default of `max.message.bytes`.
+pub(crate) const BATCH_BYTES: usize = 256 << 10;
 
 /// The reason why [`PipeStore::change_as`] did not store a change.
 #[derive(Debug, thiserror::Error)]
@@ -171,10 +174,48 @@ impl PipeStore {
         kinds: ConnectorTypes,
         requester: Option<&Requester>,
     ) -> Result<bool, StoreError> {
+        self.append_decided(|state| state.decide_for(change, kinds, requester)).await
+    }
+
+    /// Stores `changes` in order, with one append for as many as fit in a batch. Stops at the first
+    /// that is rejected, after storing those before it.
+    pub(crate) async fn change_all(
+        &mut self,
+        mut changes: &[Change],
+        kinds: ConnectorTypes,
+    ) -> Result<(), StoreError> {
+        while !changes.is_empty() {
+            let mut decided = 0;
+            let appended = self
+                .append_decided(|state| {
+                    let (count, records) = next_batch(state, changes, kinds)?;
+                    decided = count;
+                    Ok(records)
+                })
+                .await;
+            match appended {
+                Ok(_) => changes = changes.get(decided..).unwrap_or_default(),
+                // Only an administrator may append several definitions at once.
+                Err(StoreError::Client(error)) if error.is_topic_denied() => break,
+                Err(error) => return Err(error),
+            }
+        }
+
+        for change in changes {
+            self.change(change, kinds).await?;
+        }
+        Ok(())
+    }
+
+    /// Appends the records that `decide` returns for the newest state. Returns false if it has none.
+    async fn append_decided(
+        &mut self,
+        mut decide: impl FnMut(&State) -> Result<Vec<Record>, ChangeError>,
+    ) -> Result<bool, StoreError> {
         for _ in 0..ATTEMPTS_MAX {
             self.catch_up(Duration::ZERO).await?;
 
-            let records = self.state.decide_for(change, kinds, requester)?;
+            let records = decide(&self.state)?;
             if records.is_empty() {
                 return Ok(false);
             }
@@ -196,10 +237,68 @@ impl PipeStore {
     }
 }
 
+/// The size of a record's key and value in bytes.
+pub(crate) fn record_size((key, value): &Record) -> usize {
+    key.len() + value.as_ref().map_or(0, Vec::len)
+}
+
+/// Returns how many of the leading `changes` are valid and fit in one batch, and their records. Fails
+/// only if the first is rejected.
+fn next_batch(
+    state: &State,
+    changes: &[Change],
+    kinds: ConnectorTypes,
+) -> Result<(usize, Vec<Record>), ChangeError> {
+    let mut state = state.clone();
+    let (mut batch, mut bytes) = (Vec::new(), 0);
+    for (index, change) in changes.iter().enumerate() {
+        let records = match state.decide(change, kinds) {
+            Ok(records) => records,
+            Err(error) if index == 0 => return Err(error),
+            Err(_) => return Ok((index, batch)),
+        };
+        bytes += records.iter().map(record_size).sum::<usize>();
+        if bytes > BATCH_BYTES && index > 0 {
+            return Ok((index, batch));
+        }
+
+        for (key, value) in &records {
+            // Every reader of the topic skips an unreadable record too.
+            state.apply(Some(key.as_slice()), value.as_deref()).ok();
+        }
+        batch.extend(records);
+    }
+    Ok((changes.len(), batch))
+}
+
 /// Creates a compacted single-partition topic unless it exists.
 pub(crate) async fn make_topic(client: &Client, name: &'static str) -> Result<(), ClientError> {
     let topic = TopicName::new(name);
     Admin::new(client.clone()).create_state_topic(NewTopic::new(topic.clone())).await?;
     // Wait until the topic appears in the metadata.
     client.topic(&topic, true).await.map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::connector_types::KINDS;
+
+    #[test]
+    fn a_batch_sees_its_earlier_changes_and_ends_before_a_rejected_or_large_one() {
+        let key = |pipe: &str, bytes: usize| Change::LetterKey {
+            pipe: pipe.to_owned(),
+            key: "k".repeat(bytes),
+        };
+        let counts = |changes: &[Change]| {
+            let batch = next_batch(&State::default(), changes, KINDS).ok();
+            batch.map(|(count, records)| (count, records.len()))
+        };
+        let rejected = || Change::Resume("missing".to_owned());
+
+        assert_eq!(counts(&[key("a", 1), key("a", 2), key("b", 1)]), Some((3, 2)));
+        assert_eq!(counts(&[key("a", 1), rejected(), key("b", 1)]), Some((1, 1)));
+        assert_eq!(counts(&[rejected(), key("a", 1)]), None);
+        assert_eq!(counts(&[key("a", BATCH_BYTES), key("b", 1)]), Some((1, 1)));
+    }
 }

@@ -14,14 +14,13 @@ use keld_types::{TopicName, TopicPartition};
 use serde::Deserialize as _;
 use serde_json::Value;
 
-use crate::config_store::{ATTEMPTS_MAX, PipeStore, RETRY_BACKOFF, StoreError, make_topic};
+use crate::config_store::{
+    ATTEMPTS_MAX, BATCH_BYTES, PipeStore, RETRY_BACKOFF, StoreError, make_topic, record_size,
+};
 use crate::connector_types::KINDS;
 use crate::postgres::captured_tables::{CapturedTable, KEY_PREFIX};
 use crate::sink_progress::list_offsets;
 use crate::source_offsets::{self, PositionReader, to_value};
-
-/// The size of one batch of positions, which is below the default of `max.message.bytes`.
-const BATCH_BYTES: usize = 256 << 10;
 
 const ORIGINS_PER_BATCH: usize = 100;
 
@@ -73,22 +72,30 @@ impl Imported {
     /// Returns a message about each pipe.
     pub async fn finish(self, client: &Client, is_fenced: bool) -> Vec<String> {
         let mut store = PipeStore::new(client);
+        let may_resume = is_fenced && !self.has_other_classes;
+        // A resumed pipe writes to the same topic, so each later append would conflict with it.
+        let running = self.pipes.iter().filter(|it| may_resume && it.was_running);
+        let resumes: Vec<Change> = running.map(|it| Change::Resume(it.name.clone())).collect();
+        let are_resumed = store.change_all(&resumes, KINDS).await.is_ok();
+
         let mut messages = self.warnings;
         for ImportedPipe { name, was_running, reads_tables } in self.pipes {
             let rereads = if reads_tables { ", and reads its tables again" } else { "" };
             let paused = format!(
                 "pipe {name} is paused here: after `keld pipe resume {name}` it continues{rereads}"
             );
-            if !was_running || !is_fenced || self.has_other_classes {
+            if !was_running || !may_resume {
                 messages.push(paused);
                 continue;
             }
-            messages.push(
-                match store.change_as(&Change::Resume(name.clone()), KINDS, None).await {
-                    Ok(_) => format!("pipe {name} continues here{rereads}"),
-                    Err(error) => format!("warning: {error}; {paused}"),
-                },
-            );
+            let resumed = match are_resumed {
+                true => Ok(true),
+                false => store.change_as(&Change::Resume(name.clone()), KINDS, None).await,
+            };
+            messages.push(match resumed {
+                Ok(_) => format!("pipe {name} continues here{rereads}"),
+                Err(error) => format!("warning: {error}; {paused}"),
+            });
         }
         messages
     }
@@ -143,6 +150,8 @@ impl MirroredPipes {
     ) -> Result<(), StoreError> {
         let mut store = PipeStore::new(&self.client);
         for mirrors in mirrors.chunks(ORIGINS_PER_BATCH) {
+            let names: Vec<TopicName> = mirrors.iter().map(|(name, _)| name.clone()).collect();
+            self.client.refresh_topics(names, false).await?;
             let mut topics = Vec::new();
             for (name, _) in mirrors {
                 topics.push(self.client.topic(name, false).await?);
@@ -203,6 +212,8 @@ impl MirroredPipes {
         let classes = conflicts.classes.or(self.import_classes(&mut store).await?);
         let mut imported = Imported { has_other_classes: classes.is_some(), ..Imported::default() };
         imported.warnings.extend(classes.map(|reason| format!("warning: {reason}")));
+        let mut records: Vec<Record> = Vec::new();
+        let mut changes = Vec::new();
         for (name, definition) in &self.state.pipes {
             if let Some(reason) = conflicts.pipes.get(name) {
                 let warning = format!("warning: pipe {name} was not taken over, because {reason}");
@@ -210,45 +221,39 @@ impl MirroredPipes {
                 continue;
             }
 
-            // The definition comes after the positions, so that it cannot be resumed without them.
             let prefix = format!("{name}/");
             let of_pipe = |(key, _): &(&String, &Value)| key.starts_with(&prefix);
             let positions: Vec<_> = mirrored.iter().filter(of_pipe).collect();
             let stale = own.iter().filter(of_pipe).filter(|(key, _)| !mirrored.contains_key(*key));
-            let mut records: Vec<Record> =
-                stale.map(|(key, _)| (key.clone().into_bytes(), None)).collect();
+            records.extend(stale.map(|(key, _)| (key.clone().into_bytes(), None)));
             records.extend(positions.iter().map(|it| self.position_record(*it, completeness)));
-            append_positions(&self.client, records).await?;
 
             let ownership = self.state.owners.get(name).cloned().map(Box::new);
-            let change =
-                Change::Import { name: name.clone(), definition: definition.clone(), ownership };
-            store.change_as(&change, KINDS, None).await?;
+            changes.push(Change::Import {
+                name: name.clone(),
+                definition: definition.clone(),
+                ownership,
+            });
             let generation = self.state.progress_of(name).generation;
-            store
-                .change_as(&Change::ImportGeneration(name.clone(), generation), KINDS, None)
-                .await?;
+            changes.push(Change::ImportGeneration(name.clone(), generation));
             if let Some(key) = self.state.letter_keys.get(name).cloned() {
-                store
-                    .change_as(&Change::LetterKey { pipe: name.clone(), key }, KINDS, None)
-                    .await?;
+                changes.push(Change::LetterKey { pipe: name.clone(), key });
             }
             for (topic, gap) in self.state.gaps.get(name).cloned().unwrap_or_default() {
-                store
-                    .change_as(&Change::Gap { pipe: name.clone(), topic, gap }, KINDS, None)
-                    .await?;
+                changes.push(Change::Gap { pipe: name.clone(), topic, gap });
             }
             let resyncs = self.resyncs(name, &positions, completeness);
-            for resync in &resyncs {
-                store.change_as(resync, KINDS, None).await?;
-            }
-
             imported.pipes.push(ImportedPipe {
                 name: name.clone(),
                 was_running: !definition.is_paused,
                 reads_tables: !resyncs.is_empty(),
             });
+            changes.extend(resyncs);
         }
+
+        // The definitions come after the positions, so that no pipe can be resumed without them.
+        append_positions(&self.client, records).await?;
+        store.change_all(&changes, KINDS).await?;
 
         let cluster = self.client.refresh_topics([], false).await?.cluster_id.clone();
         let term = store.state().next_term(&cluster.unwrap_or_default(), (source, &self.state));
@@ -338,8 +343,7 @@ async fn append_positions(client: &Client, records: Vec<Record>) -> Result<(), S
     make_topic(client, source_offsets::TOPIC).await?;
     let log = SharedLog::new(client, source_offsets::partition(source_offsets::TOPIC));
 
-    let size = |(key, value): &Record| key.len() + value.as_ref().map_or(0, Vec::len);
-    let largest = records.iter().map(size).max().unwrap_or(1);
+    let largest = records.iter().map(record_size).max().unwrap_or(1);
     'batches: for batch in records.chunks((BATCH_BYTES / largest).max(1)) {
         for _ in 0..ATTEMPTS_MAX {
             let appended = async { log.append(log.end().await?, batch).await };
