@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join_all};
 use keld_env::Monotonic;
 use keld_object_store::ObjectStore;
 use keld_pipes::{Kind, Setting, SettingType};
@@ -94,6 +94,9 @@ const RECORD_BYTES: usize = 200;
 /// How often a commit is tried before the pipe reports the conflict and backs off.
 const ATTEMPTS_MAX: u32 = 10;
 
+/// How many partitions are committed to the store at the same time.
+const CONCURRENT_COMMITS_MAX: usize = 16;
+
 struct ObjectSink {
     ctx: SinkContext,
     store: Arc<dyn ObjectStore>,
@@ -171,6 +174,7 @@ impl ObjectSink {
         // Offsets go back if the topic was recreated without a rebalance.
         if self.buffers.get(partition).is_none_or(|buffer| first < buffer.next) {
             self.commit(partition).await?;
+            self.clear_committed(partition);
             self.assign(partition).await?;
         }
 
@@ -206,12 +210,12 @@ impl ObjectSink {
         Ok(WriteOutcome { refused, is_buffered: true, ..WriteOutcome::default() })
     }
 
-    /// Commits the buffered records of a partition that the store does not have yet. After an
-    /// error the buffer is unchanged, and the call can be repeated.
-    async fn commit(&mut self, partition: &TopicPartition) -> Result<(), PipeError> {
+    /// Commits the buffered records of a partition that the store does not have yet. The buffer is
+    /// unchanged, so the call can be repeated after an error.
+    async fn commit(&self, partition: &TopicPartition) -> Result<(), PipeError> {
         let log = self.log(partition);
         let env = &self.ctx.worker.env;
-        let Some(buffer) = self.buffers.get_mut(partition) else { return Ok(()) };
+        let Some(buffer) = self.buffers.get(partition) else { return Ok(()) };
 
         for attempt in 0.. {
             if attempt == ATTEMPTS_MAX {
@@ -260,13 +264,17 @@ impl ObjectSink {
                 break;
             }
         }
+        Ok(())
+    }
 
+    /// Empties the buffer of a partition after [`Self::commit`].
+    fn clear_committed(&mut self, partition: &TopicPartition) {
+        let Some(buffer) = self.buffers.get_mut(partition) else { return };
         buffer.records = Arc::default();
         buffer.bytes = 0;
         if buffer.since.take().is_some() {
             self.durable.insert(partition.clone(), Offset::new(buffer.next));
         }
-        Ok(())
     }
 
     async fn flush(&mut self, is_last: bool) -> Result<Vec<(TopicPartition, Offset)>, PipeError> {
@@ -281,8 +289,21 @@ impl ObjectSink {
         let due = self.buffers.iter().filter(|(_, buffer)| buffer.since.is_some_and(is_due));
         let due: Vec<TopicPartition> = due.map(|(partition, _)| partition.clone()).collect();
 
-        for partition in due {
-            self.commit(&partition).await?;
+        // A Parquet file has the columns that the files before it have added.
+        let concurrency = if self.layout.has_columns() { 1 } else { CONCURRENT_COMMITS_MAX };
+        for partitions in due.chunks(concurrency) {
+            let mut commits = Vec::new();
+            for partition in partitions {
+                commits.push(self.commit(partition));
+            }
+            let results = join_all(commits).await;
+
+            for (partition, result) in partitions.iter().zip(&results) {
+                if result.is_ok() {
+                    self.clear_committed(partition);
+                }
+            }
+            results.into_iter().collect::<Result<(), PipeError>>()?;
         }
         Ok(std::mem::take(&mut self.durable).into_iter().collect())
     }
