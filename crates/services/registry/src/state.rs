@@ -11,7 +11,8 @@ use keld_schemas::Format;
 use serde::Deserialize as _;
 use serde_json::{Map, Value, json};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
+use std::sync::{Arc, OnceLock};
 
 /// The JSON fields that Keld understands in the value of a `SCHEMA` record of the `_schemas` topic.
 const VERSION_FIELDS: [&str; 12] = [
@@ -64,6 +65,31 @@ pub struct Version {
     /// The fields of the version's `_schemas` record that Keld does not know. They are preserved
     /// when the record is written again.
     others: Map<String, Value>,
+    pub(crate) key_hash: KeyHash,
+}
+
+/// Caches the hash of a version's `Schema::equivalence_key`. Comparisons of states ignore it.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct KeyHash(Arc<OnceLock<u64>>);
+
+impl KeyHash {
+    /// Whether the version's key, which `own_key` computes, equals `key`. After the first result,
+    /// `own_key` is called only if the hashes are equal.
+    pub(crate) fn matches(&self, key: &str, own_key: impl FnOnce() -> Option<String>) -> bool {
+        let hash = |key: &str| BuildHasherDefault::<DefaultHasher>::default().hash_one(key);
+        if self.0.get().is_some_and(|known| *known != hash(key)) {
+            return false;
+        }
+        let Some(own) = own_key() else { return false };
+        self.0.get_or_init(|| hash(&own));
+        own == key
+    }
+}
+
+impl PartialEq for KeyHash {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
 }
 
 /// The schema IDs that are assigned in one schema context, which is a namespace of subjects and
@@ -224,7 +250,15 @@ impl State {
         holders.insert(offset, (subject.to_owned(), version, Arc::clone(&content)));
         context.index(id, first);
         self.references.extend(references_of(subject, version, &content));
-        let found = Version { id, is_deleted, content, offset, timestamp_ms, others: fields };
+        let found = Version {
+            id,
+            is_deleted,
+            content,
+            offset,
+            timestamp_ms,
+            others: fields,
+            key_hash: KeyHash::default(),
+        };
         self.subjects.entry(subject.to_owned()).or_default().insert(version, found);
         Ok(match first {
             Some(first) if first != guid => Applied::Conflict(format!(
@@ -391,7 +425,15 @@ impl Version {
     /// Creates a schema version that has not been written to the `_schemas` topic yet.
     pub(crate) fn new(id: i32, content: Content) -> Self {
         let content = Arc::new(content);
-        Self { id, is_deleted: false, content, offset: -1, timestamp_ms: None, others: Map::new() }
+        Self {
+            id,
+            is_deleted: false,
+            content,
+            offset: -1,
+            timestamp_ms: None,
+            others: Map::new(),
+            key_hash: KeyHash::default(),
+        }
     }
 
     /// When the schema version's `_schemas` record was written, in milliseconds since the epoch, if

@@ -77,7 +77,7 @@ pub(super) struct VersionSearch<'v, F> {
     is_equivalent: F,
 }
 
-impl<'v, F: Fn(&Content) -> bool> VersionSearch<'v, F> {
+impl<'v, F: Fn(&Version) -> bool> VersionSearch<'v, F> {
     fn new(sent: &Content, versions: Vec<NumberedVersion<'v>>, is_equivalent: F) -> Self {
         let mut candidates = Vec::new();
         let mut others = Vec::new();
@@ -103,9 +103,7 @@ impl<'v, F: Fn(&Content) -> bool> VersionSearch<'v, F> {
         is_wanted: impl Fn(NumberedVersion<'v>) -> bool,
     ) -> Option<NumberedVersion<'v>> {
         for (version, has_schema) in &self.candidates {
-            if is_wanted(*version)
-                && *has_schema.get_or_init(|| (self.is_equivalent)(&version.1.content))
-            {
+            if is_wanted(*version) && *has_schema.get_or_init(|| (self.is_equivalent)(version.1)) {
                 return Some(*version);
             }
         }
@@ -216,21 +214,25 @@ impl RequestContext<'_> {
         parsed: &ParsedRequest,
         subject: &Subject,
         versions: Vec<NumberedVersion<'v>>,
-    ) -> VersionSearch<'v, impl Fn(&Content) -> bool> {
+    ) -> VersionSearch<'v, impl Fn(&Version) -> bool> {
         let sent = &parsed.content;
         let normalized = LazyCell::new(move || parsed.schema.normalized());
         let key = LazyCell::new(move || parsed.schema.equivalence_key());
         let references: BTreeSet<&Reference> = sent.references.iter().collect();
         let is_avro = sent.format == Format::Avro;
-        let is_equivalent = move |stored: &Content| {
+        let is_equivalent = move |version: &Version| {
+            let stored: &Content = &version.content;
             let has_references = stored.references.iter().collect::<BTreeSet<_>>() == references;
             let may_be_respelled = has_references && parsed.is_normalized
                 || is_avro && (has_references || references.is_empty());
-            has_references && stored.text == *normalized
-                || may_be_respelled
-                    && self
-                        .parse_stored(stored, subject.context())
-                        .is_ok_and(|stored| stored.equivalence_key() == *key)
+            let stored_key =
+                || Some(self.parse_stored(stored, subject.context()).ok()?.equivalence_key());
+            let has_key = || match stored.references.is_empty() {
+                true => version.key_hash.matches(&key, stored_key),
+                // The key depends on the referenced versions, which can be replaced.
+                false => stored_key().is_some_and(|it| it == *key),
+            };
+            has_references && stored.text == *normalized || may_be_respelled && has_key()
         };
         VersionSearch::new(sent, versions, is_equivalent)
     }
@@ -281,13 +283,29 @@ mod tests {
     }
 
     #[test]
+    fn a_version_is_parsed_again_only_for_its_own_key() {
+        let version = Version::new(1, content("stored"));
+        let parsed = RefCell::new(Vec::<String>::new());
+        let matches = |key: &str| {
+            version.key_hash.matches(key, || {
+                parsed.borrow_mut().push(key.to_owned());
+                Some("own".to_owned())
+            })
+        };
+
+        assert_eq!(["a", "b", "own", "c"].map(matches), [false, false, true, false]);
+        assert_eq!(*parsed.borrow(), ["a", "own"]);
+        assert_eq!(version, Version::new(1, content("stored")));
+    }
+
+    #[test]
     fn a_version_is_parsed_at_most_once_and_only_if_no_better_one_matches() {
         let stored = ["same 1", "sent", "same 3", "other 4"].map(|it| Version::new(1, content(it)));
         let versions: Vec<NumberedVersion<'_>> = (1..).zip(&stored).collect();
         let parsed = RefCell::new(Vec::<String>::new());
-        let search = VersionSearch::new(&content("sent"), versions, |other: &Content| {
-            parsed.borrow_mut().push(other.text.clone());
-            other.text.starts_with("same")
+        let search = VersionSearch::new(&content("sent"), versions, |other: &Version| {
+            parsed.borrow_mut().push(other.content.text.clone());
+            other.content.text.starts_with("same")
         });
         let first_of = |numbers: &[i32]| search.first(|it| numbers.contains(&it.0)).map(|it| it.0);
 
