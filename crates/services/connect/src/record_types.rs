@@ -139,7 +139,7 @@ impl RecordTypes {
             self.tables.clear();
         }
         let cached = self.tables.entry((item.topic.clone(), table.clone())).or_default();
-        if snapshot > cached.snapshot || names.iter().any(|name| !cached.fields.contains(name)) {
+        if snapshot > cached.snapshot || names.iter().any(|name| !cached.fields.contains(&**name)) {
             if self.is_copy {
                 // A copy must not be created with other types because this read is denied.
                 let columns = Box::pin(self.sources.columns(&self.client, &item.topic)).await?;
@@ -150,9 +150,9 @@ impl RecordTypes {
             cached.table =
                 Box::pin(find_table(&self.client, &self.sources, &item.topic, &table)).await?;
             if let Some(table) = &cached.table {
-                table.check_steps(&self.steps, |name| names.contains(name))?;
+                table.check_steps(&self.steps, |name| names.iter().any(|it| it == name))?;
             }
-            cached.fields.extend(names.iter().cloned());
+            cached.fields.extend(names.iter().map(ToString::to_string));
             cached.snapshot = cached.snapshot.max(snapshot);
         }
 
@@ -167,13 +167,16 @@ impl RecordTypes {
             cached.types = event_types(columns);
             cached.columns = columns.to_vec();
         }
+        let is_described = cached.table.as_ref().is_some_and(|table| {
+            !columns.is_empty() || !table.has_had_units(|name| names.iter().any(|it| it == name))
+        });
+        drop(names);
         [item.key_types, item.types] = cached.types.clone();
         let has_columns = columns.is_empty() && self.last_header.apply(item);
         if self.key_types.get(&item.topic) != Some(&item.key_types) {
             self.key_types.insert(item.topic.clone(), item.key_types.clone());
         }
-        let is_described = |it: &CapturedTable| !columns.is_empty() || !it.has_had_units(&names);
-        Ok(has_columns || cached.table.as_ref().is_some_and(is_described))
+        Ok(has_columns || is_described)
     }
 
     /// Whether the columns of `item` are only in its header.

@@ -297,10 +297,10 @@ impl CapturedTable {
         found.map_or(&[], |it| &it.columns)
     }
 
-    /// Whether one of the columns `names` is a date, a time or an interval in any stored list.
-    pub(crate) fn has_had_units(&self, names: &[String]) -> bool {
+    /// Whether a column that `is_in_event` is a date, a time or an interval in any stored list.
+    pub(crate) fn has_had_units(&self, is_in_event: impl Fn(&str) -> bool) -> bool {
         let mut columns = self.earlier.iter().flat_map(|it| &it.columns).chain(&self.columns);
-        columns.any(|it| (it.of.is_temporal() || it.of.is_interval()) && names.contains(&it.name))
+        columns.any(|it| (it.of.is_temporal() || it.of.is_interval()) && is_in_event(&it.name))
     }
 
     /// Whether the records of the newest repeated snapshot fit a table with these columns and key.

@@ -73,7 +73,7 @@ pub fn may_be_event(value: &[u8]) -> bool {
 }
 
 /// The table and the column names of an event of Keld's sources. Other values are not parsed.
-pub fn event_field_names(value: &[u8]) -> Option<(String, Vec<String>)> {
+pub fn event_field_names(value: &[u8]) -> Option<(String, Vec<Cow<'_, str>>)> {
     KELD_VERSION.find(value)?;
     // One UTF-8 check of the whole text is faster than one for each name.
     let event: EventOutline<'_> = match std::str::from_utf8(value) {
@@ -82,7 +82,7 @@ pub fn event_field_names(value: &[u8]) -> Option<(String, Vec<String>)> {
     };
 
     let row = event.after.or(event.before).filter(|_| is_keld_version(&event.source.version))?;
-    Some((event.source.table, row.0.into_iter().map(|name| name.0.into_owned()).collect()))
+    Some((event.source.table, row.0.into_iter().map(|name| name.0).collect()))
 }
 
 /// The encodings of the key and of the value of the events of a table with `columns`.
@@ -133,5 +133,12 @@ mod tests {
         assert_eq!(names(r#""before":{"a":1},"after":null"#).as_deref(), Some("a"));
         assert_eq!(names(r#""op":"t""#), None);
         assert_eq!(names(r#""after":[1]"#), None);
+    }
+
+    #[test]
+    fn a_field_name_without_escapes_is_not_copied() {
+        let event = br#"{"after":{"a":1},"source":{"version":"keld-1"}}"#;
+        let (_, names) = event_field_names(event).expect("an event");
+        assert!(matches!(names.as_slice(), [Cow::Borrowed("a")]));
     }
 }
