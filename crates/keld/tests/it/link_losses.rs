@@ -120,8 +120,8 @@ fn a_trim_after_a_failback_leaves_no_copy() {
     run(&second, "link failover west");
     run(&first, &format!("link create home --from {} --topics orders", second.address));
     run(&first, "link failback home orders");
-    let source_end = || link_json(&first, "describe home")["partitions"][0]["source_end"].clone();
-    wait_for(&json!(100), source_end);
+    let confirmed = || link_json(&first, "describe home")["partitions"][0]["confirmed"].clone();
+    wait_for(&json!(true), confirmed);
 
     run(&second, "topic trim orders --to 100 --execute");
     wait_for(&vec![], || values(&first, "orders"));
