@@ -282,7 +282,7 @@ fn a_takeover_finds_the_rows_after_the_cut_in_a_file_that_another_engine_has_com
         primary.settle(true).await.expect("committed");
         compact_as_another_engine(&mut writer).await;
 
-        // The takeover of partition 0 rewrites the file, under a name that tells of no partition 1.
+        // The takeover of partition 0 rewrites the file. The new name does not mention partition 1.
         let origin = TopicOrigin::new("b".to_owned(), "a".to_owned(), vec![2, 1], None);
         let mirrors = [("t".to_owned(), origin)].into();
         let mut standby = TableSink::new(client, Arc::clone(&writer.settings));
